@@ -77,7 +77,7 @@ start_sims() {
     # With automatic process grouping, the priority of a session outweighs that of its processes.
     [ ! -w /proc/self/autogroup ] || echo 19 >/proc/self/autogroup
     exec cargo nextest run --cargo-quiet --workspace --config tests/optimised.toml --profile sims \
-      --features cluster-sim/bugs,cluster-sim-raft/bugs,cluster-sim-standby/bugs --test seeds' >"$work/sims" 2>&1 </dev/null &
+      --features cluster-sim/bugs,cluster-sim-raft/bugs,cluster-sim-standby/bugs,cluster-sim-releases/bugs --test seeds' >"$work/sims" 2>&1 </dev/null &
   background_pid=$!
 }
 

@@ -32,7 +32,7 @@ pub(super) fn steps(steps: &[pb::StackStep]) -> Value {
             Action::Update => "update",
             Action::Remove => "remove",
         };
-        json!({ "Action": action, "Kind": step.noun, "Name": step.name, "Changes": fields(&step.fields) })
+        json!({ "Action": action, "Kind": step.noun, "Name": step.name, "Changes": fields(&step.fields), "Safety": step.safety })
     };
     steps.iter().map(describe).collect()
 }

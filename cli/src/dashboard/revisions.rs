@@ -44,7 +44,13 @@ pub(super) async fn rollback_plan(client: &Client, name: &str, to: Option<u64>) 
     let earlier = client.one::<ServiceView>(&format!("{}@{}", service.service.id, target.spec_version.0)).await?;
     // A rollback keeps the number of replicas.
     let fields = changes(service.spec(), &ServiceSpec { mode: service.spec().mode, ..ServiceSpec::clone(earlier.spec()) });
-    let step = pb::StackStep { action: pb::stack_step::Action::Update.into(), noun: "service".to_owned(), name: name.to_owned(), fields };
+    let step = pb::StackStep {
+        action: pb::stack_step::Action::Update.into(),
+        noun: "service".to_owned(),
+        name: name.to_owned(),
+        fields,
+        safety: String::new(),
+    };
     let origin = format!("rollback to revision {}", target.number);
     Ok((target.number, pb::DeployStackResponse { steps: vec![step], origin, ..Default::default() }))
 }

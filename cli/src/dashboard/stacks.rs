@@ -8,7 +8,6 @@ use cluster_api::pb;
 use cluster_client::releases::{self, Derivation, Masked};
 use cluster_client::{Client, Failure, rfc3339, variables};
 use cluster_types::Timestamp;
-use cluster_types::release::ReleaseState;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -24,7 +23,7 @@ pub(super) async fn summaries(client: &Client) -> Result<Value, Failure> {
     let mut stacks = BTreeMap::<String, Value>::new();
     for release in latest {
         let (name, mut current) = (&release.content.stack, Some(release.to_json()));
-        if release.state().is_reverted() || release.state() == ReleaseState::UndoFailed {
+        if release.content.has_returned {
             let all = releases::list(client, name).await?;
             let number = releases::current(&all);
             current = all.iter().find(|it| Some(it.content.number) == number).map(|it| it.to_json());

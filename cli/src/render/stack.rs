@@ -75,6 +75,7 @@ pub(crate) fn steps(steps: &[pb::StackStep]) -> String {
         };
         lines.push(format!("  {sign} {} {}", step.noun, step.name));
         lines.extend(step.fields.iter().filter(|change| !change.field.starts_with(BOOKKEEPING)).map(field));
+        lines.extend((!step.safety.is_empty()).then(|| format!("    {}", step.safety)));
     }
     lines.iter().map(|line| format!("{}\n", sanitize(line).trim_end())).collect()
 }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use clap::Args;
 use cluster_client::spec::value;
+use cluster_types::verdict::{ProbePath, ReleasePolicy};
 use cluster_types::{FailureAction, Ratio, ServiceSpec, UpdateConfig, UpdateOrder};
 
 use super::resources::set;
@@ -33,6 +34,15 @@ pub(crate) struct RolloutFlags {
     /// Fail the update if it makes no progress for this long
     #[arg(long, value_name = "DURATION", value_parser = value::duration)]
     update_progress_deadline: Option<Duration>,
+    /// The path that a new container must answer as well as the old one, or off (default: that of the first route)
+    #[arg(long, value_name = "PATH")]
+    probe: Option<ProbePath>,
+    /// How long a failure still undoes an update after it has begun to serve (default: 10m)
+    #[arg(long, value_name = "DURATION", value_parser = value::duration)]
+    probation: Option<Duration>,
+    /// Whether an automatic rollback may start an older image on data that the new one has written
+    #[arg(long, value_name = "POLICY", value_parser = ["allow", "refuse", "auto"])]
+    older_image: Option<String>,
     /// Update only N tasks (or a percentage, such as 10%), then wait for `cluster rollout promote`;
     /// applies until the promotion or a rollback
     #[arg(long, value_name = "N|N%", value_parser = canaries)]
@@ -76,9 +86,26 @@ impl RolloutFlags {
         self.canary.is_some()
     }
 
+    /// Gives a service safe updates, whichever client has created it.
+    fn apply_policy(&self, spec: &mut ServiceSpec) -> Result<(), String> {
+        if spec.mode.is_job() {
+            let has_flag = self.probe.is_some() || self.probation.is_some() || self.older_image.is_some();
+            return if has_flag { Err("--probe, --probation and --older-image do not apply to a job".to_owned()) } else { Ok(()) };
+        }
+        let policy = spec.release_policy_mut();
+        policy.has_own_order |= self.update_order.is_some();
+        policy.has_own_parallelism |= self.update_parallelism.is_some();
+        set(&mut policy.probe, self.probe.clone());
+        set(&mut policy.probation, self.probation.map(Some));
+        set(&mut policy.allows_older_image, self.older_image.as_deref().map(ReleasePolicy::parse_older_image).transpose()?);
+        Ok(())
+    }
+
     /// Applies the flags that were given. Canary settings apply to one release only, so they are
     /// reset if their flags are absent.
-    pub(crate) fn apply(&self, ServiceSpec { update, rollback, mode, routes, .. }: &mut ServiceSpec) -> Result<(), String> {
+    pub(crate) fn apply(&self, spec: &mut ServiceSpec) -> Result<(), String> {
+        self.apply_policy(spec)?;
+        let ServiceSpec { update, rollback, mode, routes, .. } = spec;
         set(&mut update.parallelism, self.update_parallelism);
         set(&mut update.delay, self.update_delay);
         set(&mut update.order, self.update_order);

@@ -4,10 +4,12 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_client::wait::Reported;
 use cluster_client::{Exit, ServiceView, TaskView};
+use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
 use cluster_types::{
-    Author, FailureAction, HealthState, JobStatus, NodeId, Revision, RolloutOutcome, RolloutReport, Schedule, ServiceMode, TaskHealth,
-    TaskState, Timestamp, UpdateState, UpdateStatus, Version,
+    Author, FailureAction, HealthState, JobStatus, NodeId, Revision, RolloutOutcome, RolloutReport, RolloutScope, Schedule, ServiceMode,
+    TaskHealth, TaskState, Timestamp, UpdateState, UpdateStatus, Version,
 };
 
 use super::drain::DrainProgress;
@@ -16,7 +18,21 @@ use crate::render::color::Colors;
 use crate::render::error::error;
 use crate::render::tests::{service, task};
 
-/// Observes a service with the report that the leader would make.
+/// Returns what the leader sends. Every outcome but one in progress is its last word.
+fn reported(service: &ServiceView, report: RolloutReport) -> Reported {
+    let report = RolloutReport { is_final: report.outcome != RolloutOutcome::InProgress, ..report };
+    Reported { service: service.clone(), report, remarks: Vec::new(), output: String::new() }
+}
+
+fn report(outcome: RolloutOutcome, done: u64) -> RolloutReport {
+    RolloutReport { outcome, reason: String::new(), done, goal: 1, old: 0, is_final: false }
+}
+
+fn has_succeeded(outcome: &WaitOutcome) -> bool {
+    matches!(outcome, WaitOutcome::Finished(..))
+}
+
+/// Observes a service with the outcome that its tasks show.
 trait Poll {
     fn poll(&mut self, service: &ServiceView, tasks: &[TaskView], elapsed: Duration) -> ProgressUpdate;
 }
@@ -24,8 +40,8 @@ trait Poll {
 impl Poll for Progress {
     fn poll(&mut self, service: &ServiceView, tasks: &[TaskView], elapsed: Duration) -> ProgressUpdate {
         let stored = Vec::from_iter(tasks.iter().map(|view| &view.task));
-        let report = RolloutReport::of(&service.service, service.counts(), &stored, &self.scope(elapsed));
-        self.observe(service, tasks, &report, elapsed)
+        let scope = RolloutScope { reconciled: elapsed >= RECONCILE_GRACE_PERIOD, ..self.goal().scope() };
+        self.observe(&reported(service, RolloutReport::of(&service.service, service.counts(), &stored, &scope)), tasks, elapsed)
     }
 }
 
@@ -57,15 +73,26 @@ impl Watcher {
 fn exit(step: &ProgressUpdate) -> Option<Exit> {
     match &step.verdict {
         WaitOutcome::Failed(failure) => Some(failure.exit),
-        WaitOutcome::InProgress | WaitOutcome::Reached | WaitOutcome::Finished(..) => None,
+        WaitOutcome::InProgress | WaitOutcome::Finished(..) => None,
     }
 }
 
 #[test]
 fn the_report_of_the_managers_decides_the_outcome() {
     let (view, running) = (service("web", ServiceMode::Replicated { replicas: 1 }, 1), [task(1, 1, TaskState::Running, None)]);
-    let report = RolloutReport { outcome: RolloutOutcome::Failing, reason: String::new(), done: 0, goal: 1, old: 0 };
-    assert_eq!(exit(&Watcher::new(1, None).progress.observe(&view, &running, &report, Duration::ZERO)), Some(Exit::Tasks));
+    let reported = reported(&view, report(RolloutOutcome::Failing, 0));
+    assert_eq!(exit(&Watcher::new(1, None).progress.observe(&reported, &running, Duration::ZERO)), Some(Exit::Tasks));
+}
+
+#[test]
+fn a_client_waits_for_any_time_until_the_report_is_final() {
+    let view = service("web", ServiceMode::Replicated { replicas: 1 }, 1);
+    for outcome in [RolloutOutcome::Succeeded, RolloutOutcome::Failing, RolloutOutcome::Unschedulable] {
+        let open = Reported { report: report(outcome, 1), ..reported(&view, report(outcome, 1)) };
+        let mut progress = Progress::new(goal());
+        let verdicts = [0, 3_600].map(|seconds| progress.observe(&open, &[], Duration::from_secs(seconds)).verdict);
+        assert_eq!(verdicts, [WaitOutcome::InProgress, WaitOutcome::InProgress]);
+    }
 }
 
 #[test]
@@ -100,7 +127,7 @@ fn a_starting_service_prints_a_line_for_each_change() {
     let same = follow.observe(2, &[task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Preparing, None)]);
     assert!(same.lines.is_empty() && same.verdict == WaitOutcome::InProgress);
     let last = follow.observe(3, &[task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Running, None)]);
-    assert_eq!((last.verdict, last.running, last.goal), (WaitOutcome::Reached, 2, 2));
+    assert_eq!((has_succeeded(&last.verdict), last.running, last.goal), (true, 2, 2));
     insta::assert_snapshot!(follow.said, @"
     0 s  web: 0/2 running
     1 s  web.1 on n1: preparing
@@ -118,7 +145,7 @@ fn the_wait_continues_until_surplus_tasks_stop() {
     let both = [task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Running, None)];
     assert_eq!(follow.observe(0, &both).verdict, WaitOutcome::InProgress);
     let gone = [task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Shutdown, None)];
-    assert_eq!(follow.observe(1, &gone).verdict, WaitOutcome::Reached);
+    assert!(has_succeeded(&follow.observe(1, &gone).verdict));
     insta::assert_snapshot!(follow.said, @"
     0 s  web: 2/1 running
     1 s  web.2 on n1: shutdown
@@ -136,7 +163,7 @@ fn a_port_conflict_warns_once_and_does_not_block_the_wait() {
     view.service.endpoint.error = None;
     view.conflicts = vec!["port 8080/tcp is not open on w1: another program has it".into()];
     looks.extend((1..4).map(|seconds| follow.progress.poll(&view, &running, Duration::from_secs(seconds))));
-    assert!(looks.iter().all(|step| step.verdict == WaitOutcome::Reached));
+    assert!(looks.iter().all(|step| has_succeeded(&step.verdict)));
     let warnings: Vec<String> = looks.into_iter().flat_map(|step| step.warnings).collect();
     assert_eq!(warnings, ["warning: web: port 8080/tcp is not open on w1: another program has it"]);
 }
@@ -147,7 +174,7 @@ fn tasks_of_the_old_spec_do_not_count() {
     assert_eq!(follow.observe(0, &[task(1, 1, TaskState::Running, None)]).verdict, WaitOutcome::InProgress);
     let mut new = task(2, 1, TaskState::Running, None);
     new.task.spec_version = Version(8);
-    assert_eq!(follow.observe(1, &[task(1, 1, TaskState::Shutdown, None), new]).verdict, WaitOutcome::Reached);
+    assert!(has_succeeded(&follow.observe(1, &[task(1, 1, TaskState::Shutdown, None), new]).verdict));
 }
 
 #[test]
@@ -198,13 +225,11 @@ fn a_rejected_task_that_is_never_restarted_fails_the_wait_immediately() {
 }
 
 #[test]
-fn unschedulable_tasks_fail_the_wait_after_a_grace_period() {
+fn unschedulable_tasks_are_reported_with_their_reasons() {
     let mut follow = Watcher::new(2, None);
     let why = Some("n1: 800 MiB short\nn2: drained");
     let tasks = [task(1, 1, TaskState::Running, None), task(2, 2, TaskState::Pending, why)];
-    assert_eq!(follow.observe(0, &tasks).verdict, WaitOutcome::InProgress);
-    assert_eq!(follow.observe(9, &tasks).verdict, WaitOutcome::InProgress);
-    assert_eq!(exit(&follow.observe(10, &tasks)), Some(Exit::Placement));
+    assert_eq!(exit(&follow.observe(0, &tasks)), Some(Exit::Placement));
     insta::assert_snapshot!(follow.said, @"
       0 s  web.2: pending: n1: 800 MiB short; n2: drained
       0 s  web: 1/2 running
@@ -214,17 +239,6 @@ fn unschedulable_tasks_fail_the_wait_after_a_grace_period() {
       fix:   see what is missing: cluster why web
       The change is still in effect: the tasks will start as soon as they can be scheduled.
     ");
-}
-
-#[test]
-fn waiting_on_a_dependency_suspends_the_scheduling_timeout() {
-    let mut follow = Watcher::new(1, None);
-    let tasks = [task(1, 1, TaskState::Pending, Some("waits for a task of service db to be healthy"))];
-    follow.progress.set_waiting_on_dependency(true);
-    assert_eq!((follow.observe(0, &tasks).verdict, follow.observe(60, &tasks).verdict), (WaitOutcome::InProgress, WaitOutcome::InProgress));
-    follow.progress.set_waiting_on_dependency(false);
-    assert_eq!(follow.observe(61, &tasks).verdict, WaitOutcome::InProgress);
-    assert_eq!(exit(&follow.observe(71, &tasks)), Some(Exit::Placement));
 }
 
 #[test]
@@ -248,7 +262,7 @@ fn a_missing_leader_is_reported_once_and_the_wait_continues() {
     let failure = cluster_api::ApiError::no_leader("no leader: 1 of 3 managers answers").into();
     assert_eq!(follow.progress.observe_unavailable(&failure).lines, ["web: no leader: 1 of 3 managers answers; retrying"]);
     assert!(follow.progress.observe_unavailable(&failure).lines.is_empty());
-    assert_eq!(follow.observe(3, &[task(1, 1, TaskState::Running, None)]).verdict, WaitOutcome::Reached);
+    assert!(has_succeeded(&follow.observe(3, &[task(1, 1, TaskState::Running, None)]).verdict));
 }
 
 #[test]
@@ -312,7 +326,7 @@ fn the_wait_for_an_update_ends_only_when_its_status_is_completed() {
     let step = progress.poll(&updated(UpdateState::Updating, ""), &both, Duration::ZERO);
     assert_eq!((step.running, step.verdict), (2, WaitOutcome::InProgress), "the last tasks are still being monitored");
     let step = progress.poll(&updated(UpdateState::Completed, ""), &both, Duration::from_secs(5));
-    assert_eq!(step.verdict, WaitOutcome::Reached);
+    assert!(has_succeeded(&step.verdict));
 }
 
 #[test]
@@ -359,7 +373,7 @@ fn a_change_that_replaces_no_tasks_succeeds_after_a_short_delay() {
     let same = || service("web", ServiceMode::Replicated { replicas: 2 }, 2);
     assert_eq!(progress.poll(&same(), &old, Duration::ZERO).verdict, WaitOutcome::InProgress);
     assert_eq!(progress.poll(&same(), &old, Duration::from_secs(1)).verdict, WaitOutcome::InProgress);
-    assert_eq!(progress.poll(&same(), &old, Duration::from_secs(2)).verdict, WaitOutcome::Reached);
+    assert!(has_succeeded(&progress.poll(&same(), &old, Duration::from_secs(2)).verdict));
 }
 
 #[test]
@@ -439,7 +453,7 @@ fn a_rolled_back_change_reports_the_cause_and_the_current_state() {
       web is at 2/2. Revision 3 was created to restore revision 1.
     ");
     let mut asked = Progress::new(WaitGoal { rollback: true, ..goal() });
-    assert_eq!(asked.poll(&view, &back, Duration::ZERO).verdict, WaitOutcome::Reached);
+    assert!(has_succeeded(&asked.poll(&view, &back, Duration::ZERO).verdict));
 }
 
 fn job(total: u64, job: JobStatus) -> ServiceView {
@@ -571,22 +585,11 @@ fn the_timeout_error_names_a_task_that_is_not_ready() {
 }
 
 #[test]
-fn the_wait_for_a_background_job_ends_once_it_has_run_for_a_while() {
-    let view = job(1, JobStatus { iteration: 1, ..JobStatus::default() });
-    let tasks = [with_spec_version(8, of_run(1, task(1, 1, TaskState::Running, None)))];
-    for background in [false, true] {
-        let mut progress = Progress::new(WaitGoal { background, ..goal() });
-        let verdicts = [30, 39, 40].map(|seconds| progress.poll(&view, &tasks, Duration::from_secs(seconds)).verdict);
-        assert_eq!(verdicts.map(|verdict| matches!(verdict, WaitOutcome::Finished(..))), [false, false, background]);
-    }
-}
-
-#[test]
 fn the_error_for_an_unhealthy_task_quotes_its_health_check() {
     let (view, mut unhealthy) = (service("web", ServiceMode::Replicated { replicas: 1 }, 0), task(1, 1, TaskState::Running, None));
     unhealthy.task.status.health = Some(TaskHealth { state: HealthState::Unhealthy, ready: false, output: "no database".into() });
-    let report = RolloutReport { outcome: RolloutOutcome::Failing, reason: String::new(), done: 0, goal: 1, old: 0 };
-    let step = Watcher::new(1, None).progress.observe(&view, &[unhealthy], &report, Duration::ZERO);
+    let reported = reported(&view, report(RolloutOutcome::Failing, 0));
+    let step = Watcher::new(1, None).progress.observe(&reported, &[unhealthy], Duration::ZERO);
     let WaitOutcome::Failed(failure) = step.verdict else { panic!("{step:?}") };
     assert!(error(&failure, Colors(false)).contains("| no database"), "{failure:?}");
 }
@@ -594,7 +597,7 @@ fn the_error_for_an_unhealthy_task_quotes_its_health_check() {
 #[test]
 fn a_service_whose_replicas_have_all_exited_successfully_has_completed() {
     let view = ServiceView { completions: (1, 0), ..service("web", ServiceMode::Replicated { replicas: 1 }, 0) };
-    let report = RolloutReport { outcome: RolloutOutcome::Succeeded, reason: String::new(), done: 1, goal: 1, old: 0 };
-    let step = Watcher::new(1, None).progress.observe(&view, &[], &report, Duration::ZERO);
+    let reported = reported(&view, report(RolloutOutcome::Succeeded, 1));
+    let step = Watcher::new(1, None).progress.observe(&reported, &[], Duration::ZERO);
     assert!(step.success_message("web", Duration::ZERO).starts_with("web has completed 1/1"), "{step:?}");
 }

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use cluster_decide::networking::network_view::Fabric;
 use cluster_decide::nodes::liveness::Presence;
-use cluster_decide::planning::preview::{Preview, ProposedChange};
+use cluster_decide::predictions::preview::{Preview, ProposedChange};
 use cluster_decide::schedule::{self, Subject};
 use cluster_decide::services::prefetch::PrefetchPlan;
 use cluster_decide::{Dirty, pass};

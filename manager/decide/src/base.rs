@@ -6,6 +6,7 @@ pub mod constraint;
 pub mod cron;
 pub mod dirty;
 pub(crate) mod draft;
+pub mod evidence;
 pub mod measurements;
 pub(crate) mod merge_join;
 pub(crate) mod node_loss;

@@ -8,19 +8,23 @@
 //! A module uses only those in the layers below its own, which `tests/tidy` checks:
 //!
 //! 1. [`reports`]: problems, alerts and events.
-//! 2. [`planning`]: deploys, previews and predictions.
+//! 2. [`predictions`]: dry runs of changes and losses.
 //! 3. `pass`: the order of the steps.
-//! 4. [`services`], [`nodes`] and [`networking`]: the steps, and what the nodes are sent.
-//! 5. [`storage`]: images, volumes and backups.
-//! 6. [`schedule`] and [`validate`].
-//! 7. [`queries`]: the questions that several subjects ask.
-//! 8. [`base`]: the draft, and rules about single objects.
+//! 4. [`judge`]: the step that decides whether a change works, and what follows if it does not.
+//! 5. [`planning`]: deploys, rollbacks and previews.
+//! 6. [`services`], [`nodes`] and [`networking`]: the other steps, and what the nodes are sent.
+//! 7. [`storage`]: images, volumes and backups.
+//! 8. [`schedule`] and [`validate`].
+//! 9. [`queries`]: the questions that several subjects ask.
+//! 10. [`base`]: the draft, and rules about single objects.
 
 pub mod base;
+pub mod judge;
 pub mod networking;
 pub mod nodes;
 mod pass;
 pub mod planning;
+pub mod predictions;
 pub mod queries;
 pub mod reports;
 pub mod schedule;

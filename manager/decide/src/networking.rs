@@ -1,7 +1,7 @@
 //! Addresses, the network views of the nodes, routes and their certificates.
 
 pub(crate) mod allocate;
-pub mod canary;
+pub mod canary_share;
 pub mod certificates;
 pub mod drain;
 mod endpoint_groups;

@@ -2,8 +2,8 @@
 //! through the draft.
 //!
 //! The leader loop calls it after each event or expired timer. A second pass on the resulting state
-//! produces an empty plan, and every leader produces the same plan for the same view, time, seed
-//! and measurements.
+//! changes nothing but verdicts, and every leader produces the same plan for the same view, time,
+//! seed and measurements.
 
 use cluster_state::View;
 use cluster_types::Timestamp;
@@ -15,7 +15,7 @@ use crate::nodes::encryption;
 use crate::nodes::liveness::{self, Presence};
 use crate::queries::file_copies;
 use crate::services::{enforce, host_ties, job, migration, orchestrate, prune, reap, rebalance, restart, rollout, sidecar};
-use crate::{Dirty, schedule};
+use crate::{Dirty, judge, schedule};
 
 /// Runs one pass. `seed` is used only for jitter; IDs are derived from the view's index.
 #[must_use]
@@ -36,6 +36,7 @@ pub fn pass(view: &View, now: Timestamp, seed: u64, dirty: &Dirty, presence: &Pr
     allocate::step(&mut draft);
     schedule::step(&mut draft);
     host_ties::step(&mut draft);
+    judge::step(&mut draft);
     reap::step(&mut draft);
     prune::step(&mut draft);
     encryption::step(&mut draft);

@@ -52,7 +52,7 @@ pub use fits::never_fits;
 pub(crate) use generic::RetainedInstances;
 pub use node_set::{NodeCapacity, NodeSet};
 pub use place::place;
-pub(crate) use replace_check::fits_instead;
+pub(crate) use replace_check::{eligible_nodes, fits_beside, fits_instead};
 pub(crate) use reschedule_check::RescheduleCheck;
 pub use service_stats::ServiceStats;
 pub(crate) use spare::{ExtraTasks, spare_tasks};

@@ -232,6 +232,12 @@ impl Testbed {
         self.apply(vec![Change::Update { object: Object::Service(Arc::new(service)), expect }]);
     }
 
+    /// Rolls a service back as a user does.
+    pub(crate) fn roll_back(&mut self, id: ServiceId, to: Version, author: &Author) {
+        let view = self.view();
+        self.apply(crate::planning::release::rollback::plan_service(&view, view.service(id).unwrap(), to, author, 1).unwrap());
+    }
+
     pub(crate) fn remove(&mut self, key: ObjectKey) {
         self.apply(vec![Change::Remove { key, expect: None }]);
     }
@@ -252,13 +258,19 @@ impl Testbed {
     pub(crate) fn pass(&mut self) -> Plan {
         let view = self.view();
         let plan = self.plan(&view, &self.dirty);
-        assert_eq!(plan.changes, self.plan(&view, &Dirty::all()).changes, "the incremental pass differs from a full pass");
+        let full = self.plan(&view, &Dirty::all());
+        assert_eq!(
+            (&plan.changes, &plan.transactions),
+            (&full.changes, &full.transactions),
+            "the incremental pass differs from a full pass"
+        );
         self.wake_at = plan.wake_at.filter(|at| at.since(self.now) < HORIZON);
         self.dirty = plan.carry.clone();
         if !plan.changes.is_empty() {
             self.writes += 1;
             self.apply(plan.changes.clone());
         }
+        plan.transactions.iter().for_each(|changes| self.apply(changes.clone()));
         plan
     }
 
@@ -344,7 +356,7 @@ impl Testbed {
             let plan = self.pass();
             check(self);
             let moved = self.agents();
-            if moved || !plan.changes.is_empty() {
+            if moved || !plan.changes.is_empty() || !plan.transactions.is_empty() {
                 self.advance(Duration::from_millis(10));
             } else if let Some(at) = self.wake_at {
                 assert!(at > self.now, "a pass scheduled a wake-up in the past");

@@ -70,7 +70,7 @@ fn release_json(named: &Named, release: &Release) -> Value {
         "commit": release.commit,
         "author": named.author.by,
         "message": named.author.message,
-        "state": release.result.state.word(),
+        "state": release.result.state.outcome().word(),
         "service": release.result.service,
         "reason": release.result.reason,
         "notes": release.result.notes,

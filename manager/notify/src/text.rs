@@ -62,7 +62,7 @@ fn describe_release(named: &Named, release: &Release) -> (String, Vec<String>) {
     lines.extend(facts.iter().filter(|(_, text)| !text.is_empty()).map(|(label, text)| format!("{label}: {text}")));
     lines.extend(result.notes.iter().map(|note| format!("- {note}")));
     lines.extend((result.state != ReleaseState::Succeeded).then(|| format!("Next: cluster history -p {stack} {}", release.number)));
-    (format!("{}: release {} of {stack}", result.state.word().to_uppercase(), release.number), lines)
+    (format!("{}: release {} of {stack}", result.state.outcome().word().to_uppercase(), release.number), lines)
 }
 
 fn headline(alert: &Alert) -> String {

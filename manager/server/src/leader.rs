@@ -4,8 +4,8 @@
 
 mod alerting;
 mod autoscaling;
-mod canary_analysis;
 mod decide;
+mod evidence;
 mod grace;
 mod log_patterns;
 mod memory;
@@ -187,15 +187,22 @@ async fn run_term(control: &ControlService, number: u64, search: Duration) -> Te
 fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Duration) -> JoinSet<()> {
     let (core, tidier, archiver, searcher) = (&control.core, control.clone(), control.clone(), control.clone());
     let (mut parts, releaser) = (JoinSet::new(), control.clone());
-    let [decider, router, reporter, members, looker, orderer, judge, sampler, alerter, rotator, scaler, balancer] =
+    let [decider, router, reporter, members, looker, orderer, inquirer, sampler, alerter, rotator, scaler, balancer] =
         std::array::from_fn(|_| Arc::clone(core));
     let listening = Arc::new(StallDetector::new(term.since));
     let (ticker, ticking) = (Arc::clone(core), Arc::clone(&listening));
     let overload = Arc::new(OverloadDetector::default());
     let (prober, probes, since) = (Arc::clone(core), Arc::clone(&overload), term.since);
-    let memory = Arc::new(MemoryMonitor::default());
+    let (memory, evidence) = (Arc::new(MemoryMonitor::default()), Arc::new(evidence::EvidenceCollector::default()));
     let (measurer, monitor) = (Arc::clone(core), Arc::clone(&memory));
-    let signals = decide::NodeSignals { listening, overload, memory, search, grace: grace::GraceTransition::default() };
+    let signals = decide::NodeSignals {
+        listening,
+        overload,
+        memory,
+        evidence: Arc::clone(&evidence),
+        search,
+        grace: grace::GraceTransition::default(),
+    };
     parts.spawn(boxed(async move { decide::run(&decider, &signals).await }));
     parts.spawn(boxed(async move { monitor.run(&measurer).await }));
     parts.spawn(boxed(async move { probes.probe(&prober, since).await }));
@@ -206,9 +213,9 @@ fn spawn_leader_tasks(control: &ControlService, term: &LeaderTerm, search: Durat
     parts.spawn(boxed(async move { membership::reconcile_members(&members).await }));
     parts.spawn(boxed(async move { tidier.clean_up_volumes().await }));
     parts.spawn(boxed(async move { archiver.run_backups().await }));
-    parts.spawn(boxed(async move { releaser.run_releases().await }));
+    parts.spawn(boxed(async move { releaser.run_preview_expiry().await }));
     parts.spawn(boxed(async move { acme::run(&orderer).await }));
-    parts.spawn(boxed(async move { canary_analysis::run(&judge).await }));
+    parts.spawn(boxed(async move { evidence.run(&inquirer).await }));
     parts.spawn(boxed(async move { sampling::run(&sampler).await }));
     parts.spawn(boxed(async move { alerting::run(&alerter).await }));
     parts.spawn(boxed(async move { crate::ca::rotation::run(&rotator).await }));

@@ -11,6 +11,7 @@ use std::time::Duration;
 use cluster_api::pb;
 use cluster_api::pb::manager_message::Item;
 use cluster_state::{NodeUsage, View};
+use cluster_types::evidence::{Question, Reply};
 use cluster_types::{NodeId, TaskId};
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
@@ -51,6 +52,25 @@ pub(crate) fn query(core: &Arc<Core>, wanted: BTreeMap<NodeId, pb::UsageWanted>)
 pub(crate) async fn responses(core: &Arc<Core>, queries: BTreeMap<NodeId, pb::UsageWanted>) -> Vec<pb::UsageResponse> {
     let Ok(responses) = query(core, queries) else { return Vec::new() };
     responses.filter_map(|response| std::future::ready(response.ok().filter(|response| response.silent.is_empty()))).collect().await
+}
+
+/// Asks nodes a question about a release, and returns the replies that arrive in time.
+pub(crate) async fn inquire(core: &Core, nodes: &[NodeId], question: &Question, timeout: Duration) -> Vec<(NodeId, Reply)> {
+    let (Ok(mut asked), Ok(inquiry)) = (core.questions.register(nodes.iter().copied()), serde_json::to_string(question)) else {
+        return Vec::new();
+    };
+    for node in nodes {
+        let wanted = pb::UsageWanted { question: asked.id.clone(), inquiry: inquiry.clone(), ..pb::UsageWanted::default() };
+        if !core.sessions.get(*node).is_some_and(|session| session.send(Item::UsageWanted(wanted))) {
+            asked.abandon(*node);
+        }
+    }
+    let (until, mut replies) = (Instant::now() + timeout, Vec::new());
+    while let Ok(Some((node, usage))) = timeout_at(until, asked.next()).await {
+        // A node that has missed an upgrade sends no reply.
+        replies.push((node, serde_json::from_str(&usage.reply).unwrap_or(Reply::Unavailable)));
+    }
+    replies
 }
 
 /// Makes a node send a message, with a query that asks for nothing and whose response is discarded.

@@ -152,6 +152,7 @@ impl State {
                     endpoint: Endpoint::default(),
                     job: None,
                     unplaced: Vec::new(),
+                    judgment: None,
                     ..Service::clone(service)
                 };
                 self.services.create(stamp, service)

@@ -13,6 +13,8 @@ mod causes;
 mod field_names;
 mod first_releases;
 mod parts;
+mod release_policies;
+mod run_templates;
 mod settings;
 mod standard_names;
 mod tree;
@@ -50,7 +52,9 @@ const STEPS: &[Step] = &[
     Step { format: FormatVersion(28), change: Rewrite::Data(standard_names::apply) },
     Step { format: FormatVersion(28), change: Rewrite::Data(causes::add) },
     Step { format: FormatVersion(28), change: Rewrite::Data(settings::apply) },
+    Step { format: FormatVersion(28), change: Rewrite::Data(release_policies::apply) },
     Step { format: FormatVersion(28), change: Rewrite::State(first_releases::add) },
+    Step { format: FormatVersion(28), change: Rewrite::State(run_templates::add) },
 ];
 
 /// Returns the format of a log entry that has no number.

@@ -38,6 +38,7 @@ impl State {
             }
             ReleaseStep::Decide { result, .. } => (release.result, release.decided) = (result.clone(), stamp.index),
             ReleaseStep::Keep(config) => self.keep_config(&mut release, *config),
+            ReleaseStep::Queue => release.newest_deploy = Some(stamp.index),
             ReleaseStep::Inputs(inputs) => release.traits.inputs = Some(inputs.clone()),
         }
         self.named.change(stamp, id, |named| {

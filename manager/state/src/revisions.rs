@@ -1,7 +1,7 @@
 //! Stores the current and past specs of services, once per service and spec version.
 //!
-//! Revisions are reference counted: one is kept while its service's history or a task created from
-//! it refers to it. The counts are updated on every applied event, so all managers drop the same
+//! Revisions are reference counted: one is kept while its service's history, its judgment or a task created
+//! from it refers to it. The counts are updated on every applied event, so all managers drop the same
 //! revision at the same index.
 
 use std::sync::Arc;
@@ -77,7 +77,10 @@ impl Revisions {
 /// Returns the revisions that an object refers to.
 fn referenced_revisions(object: &Object) -> Vec<RevisionKey> {
     match object {
-        Object::Service(service) => service.history.iter().map(|revision| (service.id, revision.spec_version)).collect(),
+        Object::Service(service) => {
+            let history = service.history.iter().map(|revision| revision.spec_version);
+            history.chain(service.judgment.iter().flat_map(|judgment| judgment.versions())).map(|version| (service.id, version)).collect()
+        }
         Object::Task(task) => vec![(task.service, task.spec_version)],
         _ => Vec::new(),
     }

@@ -25,6 +25,11 @@ pub(crate) fn step(service: &mut Service, step: &ServiceStep, revisions: &Revisi
         }
         ServiceStep::Job(job) => check_job_progress(service, job)?,
         ServiceStep::Endpoint(_) | ServiceStep::Unplaced(_) => {}
+        ServiceStep::Judged(judgment) => {
+            if let Some(version) = judgment.versions().find(|version| revisions.get(service.id, *version).is_none()) {
+                return Err(format!("spec version {} is no longer kept", version.0));
+            }
+        }
         ServiceStep::RollBack { from, to, author } => {
             check_current(service, *from)?;
             let spec = revisions.get(service.id, *to).ok_or_else(|| format!("spec version {} is not in its history", to.0))?;
@@ -42,7 +47,7 @@ pub(crate) fn step(service: &mut Service, step: &ServiceStep, revisions: &Revisi
                 skip_run(service, stamp);
             }
         }
-        ServiceStep::Restored { is_undo, runs } => mark_restored(service, revisions, (*is_undo, *runs), stamp)?,
+        ServiceStep::Restored { is_undo, runs, revision } => mark_restored(service, revisions, (*is_undo, *runs), *revision, stamp)?,
         ServiceStep::Judge { target, verdict, promotes } => {
             check_current(service, *target)?;
             apply_canary_verdict(service, verdict, *promotes, stamp)?;
@@ -153,7 +158,13 @@ fn roll_back(service: &mut Service, to: Version, spec: &Arc<ServiceSpec>, author
 }
 
 /// Records that the current revision is the return to an earlier spec, which need not be in the history.
-fn mark_restored(service: &mut Service, revisions: &Revisions, (is_undo, runs): (bool, bool), stamp: Stamp) -> Result<(), String> {
+fn mark_restored(
+    service: &mut Service,
+    revisions: &Revisions,
+    (is_undo, runs): (bool, bool),
+    chosen: Option<u64>,
+    stamp: Stamp,
+) -> Result<(), String> {
     if service.spec_version != stamp.index {
         return Err("its spec was not changed by this log entry".to_owned());
     }
@@ -161,7 +172,7 @@ fn mark_restored(service: &mut Service, revisions: &Revisions, (is_undo, runs): 
         skip_run(service, stamp);
     }
     let earlier = service.history.iter().rev().skip(1).filter_map(|it| Some((it, revisions.get(service.id, it.spec_version)?)));
-    let restores = earlier.clone().find(|(_, spec)| !spec.is_other_release(&service.spec)).map(|(revision, _)| revision.number);
+    let restores = chosen.or_else(|| earlier.clone().find(|(_, spec)| !spec.is_other_release(&service.spec)).map(|(it, _)| it.number));
     let left = earlier.map(|(revision, spec)| (revision.spec_version, spec.rollback)).next();
     // Scaling adds no revision.
     let Some(revision) = service.history.last_mut().filter(|revision| revision.scaled.is_none()) else { return Ok(()) };
@@ -228,6 +239,7 @@ fn apply_rollout_action(service: &mut Service, rollout_action: RolloutAction, st
     }
     if rollout_action == RolloutAction::Resume {
         (update.failed, update.counted, update.forgiven) = (0, stamp.index, stamp.index);
+        update.fault = None;
     }
     Ok(())
 }

@@ -90,6 +90,8 @@ struct SavedService {
     job: Option<JobStatus>,
     #[serde(default)]
     unplaced: Vec<UnschedulableReason>,
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    judgment: Option<Box<cluster_types::verdict::Judgment>>,
 }
 
 #[derive(Serialize, Deserialize)]
@@ -222,15 +224,15 @@ impl State {
 
 impl SavedService {
     fn of(service: &Service) -> Self {
-        let Service { meta, id, spec: _, spec_version, history, author, update, endpoint, job, unplaced } = service.clone();
-        Self { meta, id, spec_version, history, author, update, endpoint, job, unplaced }
+        let Service { meta, id, spec: _, spec_version, history, author, update, endpoint, job, unplaced, judgment } = service.clone();
+        Self { meta, id, spec_version, history, author, update, endpoint, job, unplaced, judgment }
     }
 
     fn with_spec(self, state: &State) -> Result<Service, DecodeError> {
-        let Self { meta, id, spec_version, history, author, update, endpoint, job, unplaced } = self;
+        let Self { meta, id, spec_version, history, author, update, endpoint, job, unplaced, judgment } = self;
         let missing = || DecodeError::Inconsistent(format!("service {id} has no spec of version {}", spec_version.0));
         let spec = state.revisions.get(id, spec_version).map(Arc::clone).ok_or_else(missing)?;
-        Ok(Service { meta, id, spec, spec_version, history, author, update, endpoint, job, unplaced })
+        Ok(Service { meta, id, spec, spec_version, history, author, update, endpoint, job, unplaced, judgment })
     }
 }
 

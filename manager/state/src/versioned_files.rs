@@ -89,6 +89,15 @@ impl State {
                 self.check_move(id, step)?;
                 return self.named.change(stamp, id, |named| apply_move_step(named, step));
             }
+            NamedStep::Written(service, writer) => {
+                return self.named.change(stamp, id, |named| match &mut named.content {
+                    NamedContent::Volume(volume) => {
+                        volume.written_by.insert(service.clone(), writer.clone());
+                        Ok(())
+                    }
+                    _ => Err("it is not a volume".to_owned()),
+                });
+            }
             NamedStep::Release(step) => return self.step_release(stamp, id, step),
             NamedStep::Repository(step) => {
                 return self.named.change(stamp, id, |named| match &mut named.content {

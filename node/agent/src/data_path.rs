@@ -2,11 +2,12 @@
 //! complete network views and reports its status.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::Ipv4Addr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 
 use async_trait::async_trait;
 use cluster_runtime::{LogOptions, LogStream};
+use cluster_types::evidence::{Answer, ProbeRequest, TrafficQuery, TrafficReport};
 use cluster_types::route::RouteTraffic;
 use cluster_types::scaling::RouterLoad;
 use cluster_types::{Demands, FileContent, NodeNetwork, SyncUpdate, Version, ViewItems};
@@ -47,6 +48,16 @@ pub trait DataPath: Send + Sync + 'static {
     /// list is empty.
     async fn traffic(&self, _services: Vec<String>) -> Vec<RouteTraffic> {
         Vec::new()
+    }
+
+    /// Returns what the router knows about the failing requests of some services, and applies their diversions.
+    async fn report_traffic(&self, _: Vec<TrafficQuery>) -> Vec<TrafficReport> {
+        Vec::new()
+    }
+
+    /// Sends a request to a container. Returns `None` if the node carries no traffic.
+    async fn probe(&self, _: SocketAddr, _: &ProbeRequest) -> Option<Answer> {
+        None
     }
 
     /// Returns the routers' load for the named services. A service whose load is unknown is left out.

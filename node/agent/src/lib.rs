@@ -20,6 +20,7 @@ pub mod data_path;
 pub mod dial;
 mod logs;
 mod prefetch;
+mod questions;
 mod relay;
 mod reports;
 mod session;

@@ -17,6 +17,8 @@ use crate::store::HostStore;
 
 /// The maximum number of samples in progress.
 const MAX_CONCURRENT_SAMPLES: usize = 8;
+/// The maximum number of inquiries in progress.
+const MAX_CONCURRENT_INQUIRIES: usize = 128;
 /// The maximum number of containers in a response. A larger message would end the session, and no
 /// host runs this many.
 const MAX_CONTAINERS_PER_RESPONSE: usize = 8_000;
@@ -31,16 +33,27 @@ pub(crate) struct UsageSampler {
     store: Arc<dyn HostStore>,
     in_use: TasksInUse,
     under_way: JoinSet<pb::NodeUsage>,
+    inquiries: JoinSet<pb::NodeUsage>,
 }
 
 impl UsageSampler {
     pub(crate) fn new(runtime: Arc<dyn Runtime>, data_path: Arc<dyn DataPath>, relay: &RelayHandler) -> Self {
-        Self { runtime, data_path, store: Arc::clone(&relay.store), in_use: relay.in_use.clone(), under_way: JoinSet::new() }
+        Self {
+            runtime,
+            data_path,
+            store: Arc::clone(&relay.store),
+            in_use: relay.in_use.clone(),
+            under_way: JoinSet::new(),
+            inquiries: JoinSet::new(),
+        }
     }
 
     /// Starts taking a sample. A request over the limit is dropped, and the manager reports the
     /// missing response to the client.
     pub(crate) fn start_sample(&mut self, wanted: pb::UsageWanted) {
+        if !wanted.inquiry.is_empty() {
+            return self.start_inquiry(wanted);
+        }
         if self.under_way.len() >= MAX_CONCURRENT_SAMPLES {
             return tracing::warn!("too many concurrent usage requests; ignoring a new one");
         }
@@ -71,13 +84,29 @@ impl UsageSampler {
         });
     }
 
-    /// Waits for the next finished sample. This method is cancel safe.
+    /// A probe can take seconds, so inquiries do not count against the limit of samples.
+    fn start_inquiry(&mut self, wanted: pb::UsageWanted) {
+        if self.inquiries.len() >= MAX_CONCURRENT_INQUIRIES {
+            return tracing::warn!("too many concurrent questions about releases; ignoring a new one");
+        }
+        let (runtime, data_path) = (Arc::clone(&self.runtime), Arc::clone(&self.data_path));
+        self.inquiries.spawn(async move {
+            let reply = crate::questions::reply(&*runtime, &*data_path, &wanted.inquiry).await;
+            pb::NodeUsage { question: wanted.question, reply, ..pb::NodeUsage::default() }
+        });
+    }
+
+    /// Waits for the next finished sample or inquiry. This method is cancel safe.
     pub(crate) async fn next(&mut self) -> pb::NodeUsage {
         loop {
-            match self.under_way.join_next().await {
-                Some(Ok(usage)) => return usage,
-                Some(Err(error)) => tracing::error!(%error, "failed to read the node's resource usage"),
-                None => std::future::pending().await,
+            let finished = tokio::select! {
+                Some(finished) = self.under_way.join_next() => finished,
+                Some(finished) = self.inquiries.join_next() => finished,
+                else => std::future::pending().await,
+            };
+            match finished {
+                Ok(usage) => return usage,
+                Err(error) => tracing::error!(%error, "failed to read the node's resource usage"),
             }
         }
     }

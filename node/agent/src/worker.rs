@@ -25,6 +25,7 @@ use tokio::sync::{broadcast, mpsc};
 use tokio::task::JoinSet;
 use tokio_util::sync::CancellationToken;
 
+pub(crate) use self::job::last_lines;
 use crate::clock::Clock;
 use crate::reports::ReportQueue;
 use crate::task_store::{Record, StoreContents, TaskStore};

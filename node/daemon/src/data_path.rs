@@ -12,6 +12,7 @@ use cluster_network::{HostNetwork, PathKind, PeerPath};
 use cluster_requests::RequestHistory;
 use cluster_router::{AccessLogQuery, Routers};
 use cluster_runtime::{LogLine, LogOptions, LogStream};
+use cluster_types::evidence::{Answer, ProbeRequest, TrafficQuery, TrafficReport};
 use cluster_types::route::RouteTraffic;
 use cluster_types::scaling::RouterLoad;
 use cluster_types::{Demands, FileContent, NetworkPart, NetworkProblems, NodeNetwork, SyncUpdate, Version, ViewItems};
@@ -108,6 +109,14 @@ impl DataPath for HostDataPath {
 
     async fn traffic(&self, services: Vec<String>) -> Vec<RouteTraffic> {
         self.routers.traffic(services).await
+    }
+
+    async fn report_traffic(&self, queries: Vec<TrafficQuery>) -> Vec<TrafficReport> {
+        self.routers.report_traffic(queries).await
+    }
+
+    async fn probe(&self, address: std::net::SocketAddr, request: &ProbeRequest) -> Option<Answer> {
+        Some(cluster_router::probe(address, request).await)
     }
 
     async fn loads(&self, services: Vec<String>) -> BTreeMap<String, RouterLoad> {

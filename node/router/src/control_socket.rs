@@ -50,6 +50,8 @@ pub(crate) enum ControlRequest {
     Uncollected,
     /// Returns the names of the services that have new requests, each with those requests in the format of the archive.
     Collect,
+    /// Returns a report for each query, and applies its diversion.
+    Report(Vec<cluster_types::evidence::TrafficQuery>),
 }
 
 /// The version and ports of a router.

@@ -61,7 +61,10 @@ impl Forwarder<'_> {
         let (begun, book) = (Instant::now(), &self.entry.service.book);
         let (mut held, mut repeats, mut returns, mut now) = (None, 0, 0, begun);
         loop {
-            let open = match self.choose(now) {
+            let diverted = self.tries.diverted.take().and_then(|container| container.begin());
+            // A retry goes to a replica, and says nothing about the comparison.
+            self.tries.side.take_if(|_| diverted.is_none());
+            let open = match diverted.or_else(|| self.choose(now)) {
                 Some(open) => open,
                 None => Box::pin(self.wait_for_replica(begun, &mut held)).await.inspect(|_| now = Instant::now())?,
             };
@@ -89,7 +92,10 @@ impl Forwarder<'_> {
                     }
                     repeats += 1;
                 }
-                Err(_) => return Err(ErrorResponse::NO_UPSTREAM_RESPONSE),
+                Err(error) => {
+                    self.tries.is_broken = matches!(error, AttemptError::ConnectionClosed { .. });
+                    return Err(ErrorResponse::NO_UPSTREAM_RESPONSE);
+                }
             }
         }
     }

@@ -16,6 +16,7 @@
 
 mod balance;
 mod control_socket;
+mod diversion;
 mod error_response;
 mod forward;
 mod head;
@@ -28,6 +29,7 @@ mod maintenance;
 mod middleware;
 mod path_guard;
 mod pool;
+mod probe;
 pub mod process;
 mod refusal;
 mod replica;
@@ -50,3 +52,4 @@ pub mod parsers {
     pub use crate::http1::response::{BodyStep, ResponseDecoder};
     pub use crate::listener::scanner::{RequestScanner, ScannedHead};
 }
+pub use probe::probe;

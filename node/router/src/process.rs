@@ -96,6 +96,7 @@ impl RouterProcess {
             ControlRequest::Requests(wanted, from) => {
                 return send(line, &spawn_blocking(move || router.access_log(&wanted, from)).await?, &[]).await;
             }
+            ControlRequest::Report(queries) => return send(line, &spawn_blocking(move || router.report(&queries)).await?, &[]).await,
             ControlRequest::Loads(services) => return send(line, &router.loads(&services), &[]).await,
             ControlRequest::Awaited => tokio::select! {
                 names = router.awaited_services() => return send(line, &names, &[]).await,

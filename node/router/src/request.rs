@@ -52,7 +52,7 @@ pub(crate) async fn handle(router: &Router, peer: &Peer, mut request: Request<Cl
     };
     let mut note = RequestRecorder::begin(&visit.entry, &visit.head);
     let mut response = match visit.entry.way.steps.as_slice() {
-        [] => visit.forward(note.forward()).await,
+        [] => visit.forward(note.forward(&visit.entry, &visit.head)).await,
         _ => Box::pin(visit.run_middleware(&mut note)).await,
     };
     let client = client.filter(|_| visit.head.upgrades());
@@ -134,7 +134,7 @@ impl<'a> RequestContext<'a> {
         let way = Arc::clone(&self.entry.way);
         let mut passed = 0;
         let mut response = loop {
-            let Some(step) = way.steps.get(passed) else { break self.forward(note.forward()).await };
+            let Some(step) = way.steps.get(passed) else { break self.forward(note.forward(&self.entry, &self.head)).await };
             match step.on_request(self).await {
                 Ok(None) => passed += 1,
                 Ok(Some(response)) => break response,
@@ -165,7 +165,8 @@ impl<'a> RequestContext<'a> {
             tries,
         };
         let mut response = pass.forward().await.unwrap_or_else(|error| self.error_response(error));
-        let moved = route.sticky.as_ref().zip(tries.last.as_ref()).filter(|(_, replica)| sticky != Some(&replica.mark));
+        let replica = tries.last.as_ref().filter(|_| tries.side.is_none());
+        let moved = route.sticky.as_ref().zip(replica).filter(|(_, replica)| sticky != Some(&replica.mark));
         let cookies = moved.into_iter().flat_map(|(name, replica)| {
             // One cookie with the path `/` would replace that of another service with the same host name.
             let related = entry.service.routes.list.iter().filter(|other| (&other.host, &other.sticky) == (&route.host, &route.sticky));
@@ -201,7 +202,7 @@ impl<'a> RequestContext<'a> {
             upload: &Upload::default(),
             logins: self.logins,
             desired: ReplicaPreference::default(),
-            tries: note.forward(),
+            tries: note.forward(entry, head),
         }
         .forward()
         .await;

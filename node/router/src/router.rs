@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use cluster_types::evidence::{TrafficQuery, TrafficReport};
 use cluster_types::route::{RouteTraffic, drain_timeout};
 use cluster_types::scaling::RouterLoad;
 use cluster_types::{SyncUpdate, ViewItem, ViewItems};
@@ -87,6 +88,11 @@ impl Router {
             .filter(|it| names.is_empty() || names.contains(&it.view.name))
             .flat_map(|service| service.traffic())
             .collect()
+    }
+
+    pub(crate) fn report(&self, queries: &[TrafficQuery]) -> Vec<TrafficReport> {
+        let table = self.table.load();
+        queries.iter().filter_map(|query| Some(table.services.get(&query.service)?.book.report(query))).collect()
     }
 
     pub(crate) fn loads(&self, names: &[String]) -> BTreeMap<String, RouterLoad> {

@@ -4,18 +4,20 @@
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::{Duration, Instant, SystemTime};
 
+use cluster_types::evidence::{PathBook, PathKey, ProbeRequest, Response, Side, TrafficQuery, TrafficReport};
 use cluster_types::limits::REVISION_HISTORY;
-use cluster_types::route::RouteTraffic;
 use cluster_types::route::archive::{LineHead, write_line};
+use cluster_types::route::{ResponseStats, RouteTraffic};
 use cluster_types::scaling::RouterLoad;
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::Notify;
 
 use crate::control_socket::{AccessLogLine, AccessLogPage, AccessLogQuery};
+use crate::diversion::ActiveDiversion;
 use crate::head::{REQUEST_ID, RequestHead};
 use crate::load::LoadCounter;
 use crate::replica::Replica;
@@ -26,6 +28,8 @@ use crate::table::{CompiledRoute, RouteEntry};
 const ACCESS_LOG_CAPACITY: [usize; 3] = [100_000, 20, 5_000];
 /// The maximum logged length of each field that the client controls.
 const MAX_LOGGED_FIELD_BYTES: usize = 256;
+/// The maximum length of a failed request that the leader may repeat.
+const MAX_EXAMPLE_BYTES: usize = 1_024;
 /// The retry budget allows one retry per five requests, in bursts of up to `MAX_RETRY_BURST`. More
 /// retries would overload the replicas that still work.
 const RETRY_COST: u32 = 5;
@@ -34,11 +38,16 @@ const MAX_RETRY_BURST: u32 = 1_000;
 const CLIENT_CLOSED_REQUEST: u16 = 499;
 /// How long a replica must have been silent for a client's disconnection to count as its timeout.
 const HANG_TIME: Duration = Duration::from_secs(10);
+/// How long a client must have waited for its disconnection to count against the path of its request.
+const IMPATIENCE: Duration = Duration::from_millis(1_500);
 /// For how long one slow response shows that such a silence is normal for a service, as with long polling.
 const SLOW_RESPONSE_MEMORY: Duration = Duration::from_secs(300);
 
 /// Signals that the access log of some service has new entries.
 pub(crate) static UNCOLLECTED: Notify = Notify::const_new();
+
+/// The origin of the times in a [`PathBook`].
+static START: LazyLock<Instant> = LazyLock::new(Instant::now);
 
 /// The counters, access log and retry budget of one service.
 #[derive(Default)]
@@ -59,6 +68,10 @@ struct StatsState {
     slow_response: Option<Instant>,
     /// The used part of the retry budget. Each request repays one unit.
     debt: u32,
+    paths: PathBook,
+    /// The newest revision that the service has had. It is blamed for the requests that find no replica.
+    newest: u64,
+    diversion: Option<ActiveDiversion>,
 }
 
 #[derive(Clone)]
@@ -88,10 +101,23 @@ pub(crate) struct Attempts {
     is_counted: bool,
     /// Since when the rest of the body has been awaited.
     silent_since: Option<Instant>,
+    /// The container of a comparison that the request goes to first, until the attempt begins.
+    pub(crate) diverted: Option<Arc<Replica>>,
+    /// Which container that is, unless it could not be reached.
+    pub(crate) side: Option<Side>,
+    /// Whether a replica has ended the connection before its response was complete.
+    pub(crate) is_broken: bool,
+}
+
+/// A request as its route's middleware has left it.
+struct Forwarded {
+    method: http::Method,
+    uri: http::Uri,
+    way: Arc<CompiledRoute>,
 }
 
 /// Records a request in progress. It writes the access log entry when dropped.
-pub(crate) struct RequestRecorder(Box<(Arc<ServiceStats>, Instant, AccessLogEntry)>);
+pub(crate) struct RequestRecorder(Box<(Arc<ServiceStats>, Instant, AccessLogEntry, Option<Forwarded>)>);
 
 /// A guard for a request that is waiting for a replica.
 pub(crate) struct QueuedRequest(Arc<ServiceStats>);
@@ -106,10 +132,31 @@ impl ServiceStats {
     /// Drops the counters of removed routes and old revisions.
     pub(crate) fn keep_only(&self, ways: &[Arc<CompiledRoute>], newest: u64) {
         let names: BTreeSet<&str> = ways.iter().map(|way| &*way.name).collect();
-        self.0
-            .lock()
-            .counts
-            .retain(|(revision, route), _| names.contains(&**route) && (*revision == 0 || revision + REVISION_HISTORY as u64 > newest));
+        let mut pages = self.0.lock();
+        let oldest = (newest + 1).saturating_sub(REVISION_HISTORY as u64);
+        pages.counts.retain(|(revision, route), _| names.contains(&**route) && (*revision == 0 || *revision >= oldest));
+        pages.paths.forget_revisions_below(oldest);
+        if newest > 0 {
+            pages.newest = newest;
+        }
+    }
+
+    /// Answers a query of the leader, and starts, renews or ends its diversion.
+    pub(crate) fn report(&self, query: &TrafficQuery) -> TrafficReport {
+        let (mut pages, now) = (self.0.lock(), START.elapsed());
+        let is_renewed = pages.diversion.as_mut().zip(query.diversion.as_ref()).is_some_and(|(active, wanted)| active.renew(wanted));
+        if !is_renewed {
+            pages.diversion = query.diversion.as_ref().map(|wanted| ActiveDiversion::new(query.service, wanted));
+            pages.paths.forget_comparison();
+        }
+        let (mut new, mut old) = (ResponseStats::default(), ResponseStats::default());
+        for ((revision, _), counted) in pages.counts.iter().filter(|((revision, _), _)| *revision > 0) {
+            let sum = if *revision >= query.first_new { &mut new } else { &mut old };
+            *sum =
+                sum.merged(&counted.answers).merged(&ResponseStats { statuses: [0, 0, 0, 0, counted.retries], ..ResponseStats::default() });
+        }
+        let (paths, last_success) = (pages.paths.report(query, now), pages.paths.last_success(query, now));
+        TrafficReport { service: query.service, paths, last_success, new, old }
     }
 
     pub(crate) fn counts(&self) -> Vec<RouteTraffic> {
@@ -203,13 +250,21 @@ impl RequestRecorder {
         let (route, (tries, bytes, began_after, took)) = (Arc::clone(&entry.way.name), Default::default());
         let record =
             AccessLogEntry { route, client: head.client, words, tries, status: 0, bytes, began_after, took, ended: SystemTime::UNIX_EPOCH };
-        Self(Box::new((Arc::clone(&entry.service.book), Instant::now(), record)))
+        Self(Box::new((Arc::clone(&entry.service.book), Instant::now(), record, None)))
     }
 
     /// Counts the request as load of its service. It must be called at most once.
-    pub(crate) fn forward(&mut self) -> &mut Attempts {
-        let (book, _, record) = &mut *self.0;
-        book.0.lock().load.begin(Instant::now());
+    pub(crate) fn forward(&mut self, entry: &RouteEntry, head: &RequestHead) -> &mut Attempts {
+        let (book, _, record, forwarded) = &mut *self.0;
+        let (method, uri) = (head.parts.method.clone(), head.parts.uri.clone());
+        let mut pages = book.0.lock();
+        pages.load.begin(Instant::now());
+        // A WebSocket would outlast the comparison.
+        let diversion = pages.diversion.as_ref().filter(|_| !head.upgrades());
+        if let Some((side, container)) = diversion.and_then(|it| it.choose(PathKey::of(method.as_str(), uri.path()))) {
+            (record.tries.side, record.tries.diverted) = (Some(side), Some(Arc::clone(container)));
+        }
+        *forwarded = Some(Forwarded { method, uri, way: Arc::clone(&entry.way) });
         record.tries.is_forwarded = true;
         &mut record.tries
     }
@@ -222,7 +277,7 @@ impl RequestRecorder {
 
     /// Notes the start of a response of known length. It is counted at its end, because it may yet break off.
     pub(crate) fn record_head(&mut self, status: u16) {
-        let (book, begun, record) = &mut *self.0;
+        let (book, begun, record, _) = &mut *self.0;
         (record.status, record.began_after) = (status, begun.elapsed());
         let mut pages = book.0.lock();
         if record.tries.is_forwarded {
@@ -237,7 +292,7 @@ impl RequestRecorder {
     /// Makes a server error of a response that has broken off, unless it is a stream.
     pub(crate) fn record_truncation(&mut self) {
         if !self.0.2.tries.is_counted {
-            self.0.2.status = 502;
+            (self.0.2.status, self.0.2.tries.is_broken) = (502, true);
         }
     }
 
@@ -253,7 +308,7 @@ impl RequestRecorder {
 
     /// Returns whether the client has left because the replica hangs. A request with a body may have been slow itself.
     fn has_hung(&self) -> bool {
-        let (book, begun, record) = &*self.0;
+        let (book, begun, record, _) = &*self.0;
         if record.status != 0 {
             return !record.tries.is_counted && record.tries.silent_since.is_some_and(|since| since.elapsed() >= HANG_TIME);
         }
@@ -263,6 +318,31 @@ impl RequestRecorder {
 }
 
 impl StatsState {
+    /// `words` are those of the access log, of which the second is the host.
+    fn count_path(&mut self, request: &Forwarded, words: &str, record: &AccessLogEntry) {
+        // Few clients wait as long as `HANG_TIME`. A comparison shows whether such a wait is normal.
+        let status = match record.status {
+            CLIENT_CLOSED_REQUEST if record.began_after >= IMPATIENCE => 504,
+            CLIENT_CLOSED_REQUEST => return,
+            status => status,
+        };
+        let revision = record.tries.last.as_ref().map_or(self.newest, |replica| replica.revision());
+        let response = Response {
+            method: request.method.as_str(),
+            path: request.uri.path(),
+            side: record.tries.side.unwrap_or(Side::Revision(revision)),
+            status,
+            is_broken: record.tries.is_broken,
+            at: START.elapsed(),
+        };
+        self.paths.record(response, || {
+            let route = &request.way.route;
+            let target = request.uri.path_and_query().map(|it| it.as_str()).filter(|it| it.len() <= MAX_EXAMPLE_BYTES)?.to_owned();
+            let host = words.split(' ').nth(1)?.to_owned();
+            Some(ProbeRequest { port: route.port, protocol: route.protocol, scheme: route.scheme, host, target })
+        });
+    }
+
     fn count(&mut self, record: &mut AccessLogEntry) {
         if !std::mem::replace(&mut record.tries.is_counted, true) {
             let counts = self.counts.entry((record.tries.revision(), Arc::clone(&record.route))).or_default();
@@ -279,12 +359,13 @@ impl Drop for RequestRecorder {
             (_, true) => self.0.2.status = 504,
             (_, false) => {}
         }
-        let (book, begun, record) = &mut *self.0;
+        let (book, begun, record, forwarded) = &mut *self.0;
         if let Some(replica) = record.tries.last.as_ref().filter(|_| record.status != CLIENT_CLOSED_REQUEST) {
             replica.record_end(record.status == 504);
         }
         let (words, mut pages) = (std::mem::take(&mut record.words), book.0.lock());
         pages.count(record);
+        forwarded.iter().for_each(|request| pages.count_path(request, &words, record));
         let over = (pages.last.len() + 1).saturating_sub(pages.room.max(1));
         pages.last.drain(..over);
         pages.last.push_back(AccessLogEntry { words, took: begun.elapsed(), ended: SystemTime::now(), ..record.clone() });

@@ -308,6 +308,14 @@ impl Runtime for EmbeddedRuntime {
         listening::activity(&*self.shared.find(task).ok()?).await
     }
 
+    async fn have_changed(&self, volumes: &[String], paths: &[String], since: cluster_types::Timestamp) -> bool {
+        volumes::have_changed(&self.shared, volumes, paths, since).await
+    }
+
+    fn is_disk_full(&self) -> bool {
+        [&self.shared.config.data_dir, &self.shared.config.volumes_dir].into_iter().any(|directory| crate::usage::is_full(directory))
+    }
+
     async fn volume_sizes(&self, names: &[String]) -> BTreeMap<String, VolumeSize> {
         volumes::sizes(&self.shared, names).await
     }

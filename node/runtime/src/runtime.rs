@@ -291,6 +291,16 @@ pub trait Runtime: Send + Sync + 'static {
         None
     }
 
+    /// Returns whether a file in these volumes or host paths has been modified after a time, or may have been.
+    async fn have_changed(&self, _volumes: &[String], _paths: &[String], _since: cluster_types::Timestamp) -> bool {
+        true
+    }
+
+    /// Returns whether the disk of the containers or of their volumes has no room left.
+    fn is_disk_full(&self) -> bool {
+        false
+    }
+
     /// Returns the sizes of the named volumes, omitting those that are not on this host.
     async fn volume_sizes(&self, _: &[String]) -> BTreeMap<String, VolumeSize> {
         BTreeMap::new()

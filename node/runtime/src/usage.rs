@@ -8,6 +8,8 @@ mod group;
 mod host;
 mod kernel_files;
 
+pub(crate) use self::host::is_full;
+
 use std::path::Path;
 use std::sync::LazyLock;
 use std::time::{Duration, Instant, SystemTime, UNIX_EPOCH};

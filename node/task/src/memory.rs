@@ -40,6 +40,10 @@ pub struct TaskMemory {
     /// agent sets this before the step that observes the exit.
     #[serde(skip)]
     pub last_lines: Option<String>,
+    /// Whether the host's disk is full, which then counts as the cause if the task fails. The agent
+    /// sets this together with `last_lines`.
+    #[serde(skip)]
+    pub is_disk_full: bool,
 }
 
 /// Consecutive attempts of one action that made no progress.
@@ -54,7 +58,15 @@ pub(crate) struct Attempt {
 impl Default for TaskMemory {
     fn default() -> Self {
         let status = TaskStatus { state: TaskState::Assigned, ..TaskStatus::default() };
-        Self { status, stop_asked: false, rebooted: false, attempt: None, probing: ProbeState::default(), last_lines: None }
+        Self {
+            status,
+            stop_asked: false,
+            rebooted: false,
+            attempt: None,
+            probing: ProbeState::default(),
+            last_lines: None,
+            is_disk_full: false,
+        }
     }
 }
 
@@ -96,6 +108,10 @@ impl TaskMemory {
         if !self.status.state.is_terminal() {
             self.advance(state, message, at);
             (self.status.cause, self.status.error) = error.map(|(cause, text)| (cause, Some(text))).unwrap_or_default();
+            if self.is_disk_full && self.status.error.is_some() && !self.status.cause.as_ref().is_some_and(Cause::is_host_fault) {
+                self.status.error = Some(format!("{}; the host's disk is full", self.status.reason_without_output()));
+                self.status.cause = Some(Cause::DiskFull);
+            }
             let lines = self.last_lines.take().filter(|_| state == TaskState::Failed);
             self.status.output = lines.or_else(|| self.status.output.take());
             if let Some(container) = &mut self.status.container {

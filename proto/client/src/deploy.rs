@@ -32,7 +32,7 @@ use crate::update::{UpdateOptions, update_spec};
 use crate::wait::WaitObserver;
 use crate::{Client, Failure, ServiceView, request_id};
 pub use build::{StackBuildEvent, build_images, use_own_image_names};
-pub(crate) use health::{Changed, now};
+pub(crate) use health::Changed;
 use prune::Leftover;
 pub use remove::{plan_removal, remove_services, remove_stack, remove_volumes, volumes_to_remove};
 pub(crate) use result::await_release;
@@ -74,6 +74,8 @@ pub enum DeployEvent<'a> {
         /// The object's name.
         name: &'a str,
     },
+    /// The named secret is no longer part of the stack, but an undoing would need it.
+    KeptForProbation(&'a str),
     /// An object that is no longer part of the stack is still in use.
     Kept {
         /// The kind of object.
@@ -119,6 +121,8 @@ pub struct DeployPlan<'a> {
     response: pb::DeployStackResponse,
     /// The services of the stack that existed when the plan was made, by name.
     deployed: BTreeMap<String, ServiceView>,
+    /// The deploy's place in the queue for a running job, or 0 if it has none.
+    ticket: u64,
 }
 
 /// A deploy that the managers have accepted.
@@ -139,17 +143,32 @@ pub struct Deployment<'a> {
 impl<'a> DeployPlan<'a> {
     /// Requests the plan, as if the changed secrets and configs had already been written.
     pub async fn new(client: &Client, stack: &'a Stack, options: PlanOptions, observer: DeployObserver<'_>) -> Result<Self, Failure> {
+        let plan = Self::request_plan(client, stack, options, None).await?;
+        plan.completed().for_each(|name| observer(DeployEvent::NotRunAgain(name)));
+        Ok(plan)
+    }
+
+    /// With a `ticket`, the deploy is going to be applied. It takes a place in the queue if it must wait, unless it has one.
+    async fn request_plan(client: &Client, stack: &'a Stack, options: PlanOptions, ticket: Option<u64>) -> Result<Self, Failure> {
         let services = client.all::<ServiceView>().await?.into_iter().filter(|view| stack_of(&view.spec().labels) == Some(&stack.name));
         let deployed = services.map(|view| (view.name().to_owned(), view)).collect();
         live_paths::check(stack, &deployed)?;
         let client = &client.waiting_for_leader();
         let files = files::changed(client, stack, &deployed).await?;
         let values = files.iter().map(|(file, _)| file_name(file)).collect();
-        let mut plan = Self { client: client.clone(), stack, options, files, response: pb::DeployStackResponse::default(), deployed };
-        let request = pb::DeployStackRequest { plan_only: true, values, ..plan.request() };
+        let mut plan = Self {
+            client: client.clone(),
+            stack,
+            options,
+            files,
+            response: pb::DeployStackResponse::default(),
+            deployed,
+            ticket: ticket.unwrap_or(0),
+        };
+        let request = pb::DeployStackRequest { plan_only: true, values, enqueue: ticket.is_some(), ..plan.request() };
         plan.response = send(client, &request).await?;
+        plan.ticket = plan.ticket.max(plan.response.ticket);
         plan.response.warnings.extend(deletions::warnings(client, stack, &plan.deployed).await?);
-        plan.completed().for_each(|name| observer(DeployEvent::NotRunAgain(name)));
         Ok(plan)
     }
 
@@ -178,7 +197,7 @@ impl<'a> DeployPlan<'a> {
     /// Builds the request. Once there is a plan, the services that it changes get a new deploy
     /// number. A service that is only restarted keeps its number.
     fn request(&self) -> pb::DeployStackRequest {
-        let mut request = request(self.stack, &self.options);
+        let mut request = pb::DeployStackRequest { ticket: self.ticket, ..request(self.stack, &self.options) };
         for spec in request.services.iter_mut().filter_map(|service| service.spec.as_mut()) {
             let step = self.response.steps.iter().find(|step| step.noun == "service" && step.name == spec.name);
             let is_changed = step.is_some_and(|step| !matches!(&step.fields[..], [only] if only.field == "task.force_update"));
@@ -306,7 +325,7 @@ fn service(service: &StackService) -> pb::StackService {
         is_built: service.build.is_some(),
         has_build: service.has_build,
         is_background: service.is_background_job,
-        default_update: service.has_default_update,
+        default_update: false,
         volumes_from: service.volumes_from.clone().into_iter().collect(),
     }
 }

@@ -3,7 +3,7 @@
 //! A one-off container is a job with one task. It does not have its stack's label, so a deploy
 //! leaves it alone. Its node holds the command back until a client attaches.
 
-use std::time::Duration;
+use std::time::{Duration, UNIX_EPOCH};
 
 use cluster_api::pb;
 use cluster_types::stack::ONE_OFF_STACK_LABEL;
@@ -43,7 +43,6 @@ pub fn spec(service: &ServiceSpec, stack: Option<&str>, suffix: &str, auto_remov
         // With the service's prefix, the container would answer to the name of its first replica.
         compose.container_prefix.clone_from(&name);
         compose.traffic_ports.clear();
-        compose.has_probation = false;
         compose.post_start.clear();
         compose.pre_stop.clear();
     }
@@ -76,7 +75,7 @@ pub fn stack_of(view: &ServiceView) -> Option<&str> {
 
 /// Creates the job, and removes the ended ones that their clients have left behind.
 pub async fn create(client: &Client, spec: &ServiceSpec) -> Result<(ServiceView, Vec<String>), Failure> {
-    let now = crate::deploy::now();
+    let now = cluster_types::Timestamp::from_unix(UNIX_EPOCH.elapsed().unwrap_or_default());
     for view in client.all::<ServiceView>().await? {
         let ended = view.service.job.as_ref().and_then(|job| job.ended);
         if view.spec().labels.contains_key(REMOVE_LABEL) && ended.is_some_and(|ended| now.since(ended) > ABANDONED_AFTER) {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_api::{FieldError, pb};
 use cluster_compose::stack::{Stack, StackService};
-use cluster_types::release::{LocalInputs, ReleaseState};
+use cluster_types::release::{LocalInputs, ReleaseOutcome};
 use cluster_types::{Timestamp, stack_of};
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
@@ -44,8 +44,8 @@ impl TryFrom<pb::Named> for ReleaseView {
 impl ReleaseView {
     /// Returns the state. One that this version does not know counts as a failure.
     #[must_use]
-    pub fn state(&self) -> ReleaseState {
-        self.content.state.parse().unwrap_or(ReleaseState::Failed)
+    pub fn state(&self) -> ReleaseOutcome {
+        self.content.state.parse().unwrap_or(ReleaseOutcome::Failed)
     }
 
     /// Renders the release as JSON.
@@ -64,6 +64,8 @@ impl ReleaseView {
             "FailedService": release.service,
             "Reason": release.reason,
             "Notes": release.notes,
+            "Output": release.output,
+            "ProbationUntil": (release.probation_until_ms > 0).then(|| rfc3339(Timestamp(release.probation_until_ms))),
             "Images": BTreeMap::from_iter(&release.images),
             "Changed": release.changed,
         })
@@ -84,7 +86,7 @@ pub fn current(releases: &[ReleaseView]) -> Option<u64> {
 }
 
 fn in_effect(releases: &[ReleaseView]) -> Option<&ReleaseView> {
-    releases.get(ReleaseState::position_in_effect(&Vec::from_iter(releases.iter().map(ReleaseView::state)))?)
+    releases.iter().find(|release| release.content.is_current)
 }
 
 /// Returns what the release that a stack runs has taken from environment files, or `None` if it has no such record.
@@ -204,7 +206,7 @@ impl StartedRelease {
         let Some(release) = all.iter().map(|view| &view.content).find(|release| release.number == self.number) else { return Ok(()) };
         let (mut stack, mut changed) = (Stack { name: self.stack.clone(), ..Stack::default() }, Changed::new());
         for name in release.changed.iter().filter(|name| release.images.contains_key(*name)) {
-            let mut service = StackService { is_background_job: release.background.contains(name), ..StackService::default() };
+            let mut service = StackService::default();
             service.spec.name.clone_from(name);
             stack.services.push(service);
             changed.insert(name.clone(), self.ended.get(name).cloned().unwrap_or_default());

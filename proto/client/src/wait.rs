@@ -1,28 +1,25 @@
-//! Waits for services to converge on their specs, reporting progress and explaining why they cannot
-//! converge. This only observes: a change continues if the wait is dropped.
+//! Waits until the managers say that a change has succeeded or failed, and reports its progress
+//! meanwhile. This only observes: a change continues if the wait is dropped.
 
 pub mod drain;
-mod final_check;
 pub mod progress;
 mod summary;
 
-use std::collections::BTreeSet;
-use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use cluster_api::{FieldError, pb};
-use cluster_types::{NodeState, RolloutReport, ServiceMode};
+use cluster_types::RolloutReport;
 use futures::StreamExt;
 use futures::stream::FuturesUnordered;
 use tokio::time::{Instant, timeout_at};
 
-use crate::{Cause, Client, Exit, Failure, NodeView, ServiceView, TaskView, service_from_response};
-use final_check::FinalCheck;
+use crate::{Cause, Client, Exit, Failure, ServiceView, TaskView, service_from_response};
 use progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
+pub(crate) use summary::quoted;
 
-/// How long the goal must remain reached before the wait succeeds. This keeps a container that
-/// exits immediately from counting as a success.
-const STABLE_PERIOD: Duration = Duration::from_millis(500);
+/// The interval of polls while all tasks serve, and only the managers' result is missing.
+const RESULT_INTERVAL: Duration = Duration::from_millis(100);
+
 /// The age from which the failure of one service is checked again before it is reported.
 const MAX_FAILURE_AGE: Duration = Duration::from_secs(2);
 /// The delay after a change notification, so that a burst of changes causes only one poll.
@@ -55,18 +52,9 @@ pub type WaitObserver<'a> = &'a (dyn Fn(WaitEvent<'_>) + Sync);
 /// the earliest error, because later errors may only be consequences of the first.
 pub async fn wait(client: &Client, goals: Vec<WaitGoal>, timeout: Option<Duration>, observer: WaitObserver<'_>) -> Result<(), Failure> {
     observer(WaitEvent::Started(&goals));
-    let awaited = &Mutex::new(goals.iter().map(|goal| goal.name.clone()).collect());
     let started = Instant::now();
     let deadline = timeout.map(|timeout| started + timeout);
-    let waiter = |goal: &WaitGoal| Waiter {
-        client,
-        progress: Progress::new(goal.clone()),
-        check: FinalCheck::new(goal),
-        observer,
-        awaited,
-        started,
-        deadline,
-    };
+    let waiter = |goal: &WaitGoal| Waiter { client, progress: Progress::new(goal.clone()), observer, started, deadline };
     let run = async |goal| (goal, waiter(goal).run().await, Instant::now());
     for (goal, result, ended) in goals.iter().map(run).collect::<FuturesUnordered<_>>().collect::<Vec<_>>().await {
         let Err(mut failure) = result else { continue };
@@ -95,10 +83,7 @@ pub fn service_warning(name: &str, warning: &str) -> String {
 struct Waiter<'a> {
     client: &'a Client,
     progress: Progress,
-    check: FinalCheck,
     observer: WaitObserver<'a>,
-    /// The services that are still being waited for.
-    awaited: &'a Mutex<BTreeSet<String>>,
     started: Instant,
     deadline: Option<Instant>,
 }
@@ -107,7 +92,6 @@ impl Waiter<'_> {
     async fn run(mut self) -> Result<(), Failure> {
         let name = self.progress.name().to_owned();
         let result = self.follow(&name).await;
-        self.awaited.lock().unwrap_or_else(PoisonError::into_inner).remove(&name);
         (self.observer)(match &result {
             Ok((message, next)) => WaitEvent::Succeeded(&name, message, next.as_deref()),
             Err(failure) => WaitEvent::Failed(&name, failure),
@@ -119,7 +103,7 @@ impl Waiter<'_> {
     async fn has_changed(mut self) -> bool {
         let (name, elapsed) = (self.progress.name().to_owned(), self.started.elapsed());
         match self.poll(&name, elapsed).await {
-            Ok(step) => step.verdict == WaitOutcome::Reached && step.goal > 0 || matches!(step.verdict, WaitOutcome::Finished(..)),
+            Ok(step) => step.goal > 0 && matches!(step.verdict, WaitOutcome::Finished(..)),
             Err(failure) => failure.exit == Exit::NotFound,
         }
     }
@@ -127,21 +111,14 @@ impl Waiter<'_> {
     /// Polls until the wait is over. Returns the final message and an optional next step.
     async fn follow(&mut self, name: &str) -> Result<(String, Option<String>), Failure> {
         let mut changes = ChangeWatcher::new(self.client.clone(), name.to_owned());
-        let mut reached: Option<Duration> = None;
         let mut heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
         loop {
             let elapsed = self.started.elapsed();
             let step = self.poll(name, elapsed).await?;
             (self.observer)(WaitEvent::Progress(name, &step));
             match &step.verdict {
-                WaitOutcome::Reached => {
-                    let since = *reached.get_or_insert(elapsed);
-                    if elapsed.saturating_sub(since) >= STABLE_PERIOD.max(self.progress.stable_period()) {
-                        return Ok((step.success_message(name, since), None));
-                    }
-                }
                 WaitOutcome::Finished(message, next) => return Ok((message.clone(), next.clone())),
-                WaitOutcome::InProgress => reached = None,
+                WaitOutcome::InProgress => {}
                 WaitOutcome::Failed(failure) => return Err(failure.clone()),
             }
             if self.deadline.is_some_and(|deadline| Instant::now() >= deadline) {
@@ -151,7 +128,7 @@ impl Waiter<'_> {
                 (self.observer)(WaitEvent::Heartbeat(name, &step, elapsed));
                 heartbeat = Instant::now() + HEARTBEAT_INTERVAL;
             }
-            let pause = if reached.is_some() { STABLE_PERIOD } else { POLL_INTERVAL };
+            let pause = if step.running >= step.goal { RESULT_INTERVAL.max(elapsed / 20).min(POLL_INTERVAL) } else { POLL_INTERVAL };
             changes.next(self.next_poll_at(pause)).await;
         }
     }
@@ -164,17 +141,8 @@ impl Waiter<'_> {
 
     /// Polls the service once. A temporarily unavailable cluster is not an error.
     async fn poll(&mut self, name: &str, elapsed: Duration) -> Result<ProgressUpdate, Failure> {
-        match self.fetch(name, elapsed).await {
-            Ok((service, tasks, report)) => {
-                let stopping = stopping_volume_user(self.client, &service, &tasks).await;
-                let is_awaited = |name: &String| self.awaited.lock().unwrap_or_else(PoisonError::into_inner).contains(name);
-                self.progress.set_waiting_on_dependency(service.spec().depends_on.iter().any(|other| is_awaited(&other.service)));
-                let step = self.progress.observe(&service, &tasks, &report, elapsed);
-                Ok(match stopping.filter(|_| step.verdict == WaitOutcome::Reached) {
-                    Some(task) => ProgressUpdate { verdict: WaitOutcome::InProgress, now: format!("{}: stopping", task.name()), ..step },
-                    None => self.check.apply(self.client, &service, &tasks, step).await,
-                })
-            }
+        match self.fetch(elapsed).await {
+            Ok((reported, tasks)) => Ok(self.progress.observe(&reported, &tasks, elapsed)),
             Err(failure) if failure.exit == Exit::Unavailable => Ok(self.progress.observe_unavailable(&failure)),
             Err(failure) if failure.exit == Exit::NotFound => Err(removed(name)),
             Err(failure) => Err(failure),
@@ -183,14 +151,37 @@ impl Waiter<'_> {
 
     /// Fetches the service, its tasks and the rollout report. The
     /// tasks are fetched last, so that the list includes every task that the report is based on.
-    async fn fetch(&self, name: &str, elapsed: Duration) -> Result<(ServiceView, Vec<TaskView>, RolloutReport), Failure> {
-        let request = pb::GetRolloutRequest { reference: name.to_owned(), scope: Some((&self.progress.scope(elapsed)).into()) };
-        let response = self.client.read(self.client.control().get_rollout(request)).await?;
-        let report = response.report.ok_or_else(|| FieldError::new("report", "is missing"))?.try_into()?;
-        let service = service_from_response(response.service)?;
-        let tasks = self.client.tasks_of(&service).await?;
-        Ok((service, tasks, report))
+    async fn fetch(&self, elapsed: Duration) -> Result<(Reported, Vec<TaskView>), Failure> {
+        let reported = report(self.client, self.progress.goal(), elapsed).await?;
+        let tasks = self.client.tasks_of(&reported.service).await?;
+        Ok((reported, tasks))
     }
+}
+
+/// What the managers say about a change.
+#[derive(Debug, Clone)]
+pub struct Reported {
+    /// The service.
+    pub service: ServiceView,
+    /// The outcome so far.
+    pub report: RolloutReport,
+    /// What a user should know about a success, or the commands that help after a failure.
+    pub remarks: Vec<String>,
+    /// The output that shows a failure.
+    pub output: String,
+}
+
+/// Asks the managers about a change for which the caller has waited for some time.
+pub(crate) async fn report(client: &Client, goal: &WaitGoal, waited: Duration) -> Result<Reported, Failure> {
+    let request = pb::GetRolloutRequest {
+        reference: goal.name.clone(),
+        scope: Some((&goal.scope()).into()),
+        waited_ms: u64::try_from(waited.as_millis()).unwrap_or(u64::MAX),
+        checks_health: goal.checks_health,
+    };
+    let response = client.read(client.control().get_rollout(request)).await?;
+    let report = response.report.ok_or_else(|| FieldError::new("report", "is missing"))?.try_into()?;
+    Ok(Reported { service: service_from_response(response.service)?, report, remarks: response.remarks, output: response.output })
 }
 
 /// Adds what `cluster status` and `cluster why` say about the service whose wait has failed.
@@ -199,22 +190,6 @@ async fn with_diagnosis(client: &Client, name: &str, mut failure: Failure) -> Fa
     let view = tokio::time::timeout(POLL_INTERVAL, reader.one::<ServiceView>(name)).await.ok().and_then(Result::ok);
     failure.causes.extend(view.and_then(|view| view.problem()).map(|problem| Cause::Present(format!("now: {problem}"))));
     failure
-}
-
-/// Returns a task that may still write to a volume although its service is scaled to zero. Users stop a
-/// service in order to work on its data. A task on a lost node does not count, because it may never report.
-async fn stopping_volume_user<'t>(client: &Client, service: &ServiceView, tasks: &'t [TaskView]) -> Option<&'t TaskView> {
-    let spec = service.spec();
-    if !matches!(spec.mode, ServiceMode::Replicated { replicas: 0 }) || spec.task.container.volumes().next().is_none() {
-        return None;
-    }
-    for view in tasks.iter().filter(|view| view.task.holds_resources()) {
-        let node = client.one::<NodeView>(&view.task.node?.to_string()).await;
-        if node.map_or_else(|failure| failure.exit == Exit::Unavailable, |it| it.node.status.state != NodeState::Down) {
-            return Some(view);
-        }
-    }
-    None
 }
 
 /// Notifications of changes to a service. Falls back to polling while the stream is broken.

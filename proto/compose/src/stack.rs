@@ -29,7 +29,8 @@ mod versioned_files;
 use std::collections::{BTreeMap, BTreeSet};
 
 use cluster_types::compose::dns_label;
-use cluster_types::{FileKind, NamedAttachment, NetworkSpec, ServiceSpec, TaskSpec};
+use cluster_types::spec::Settings;
+use cluster_types::{FileKind, NamedAttachment, NetworkSpec, ServiceSpec, TaskSpec, UpdateConfig};
 
 use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::load::LoadedProject;
@@ -73,8 +74,6 @@ pub struct StackService {
     pub build: Option<StackBuild>,
     /// Whether the files can build the image, for this service or another one. This holds even after the build.
     pub has_build: bool,
-    /// Whether the files have no update settings for the service, so that the managers choose them.
-    pub has_default_update: bool,
     /// Whether the service is a job only because of `restart: "no"`. It may then be a server that
     /// never exits.
     pub is_background_job: bool,
@@ -240,8 +239,13 @@ impl Converter<'_> {
                 ..TaskSpec::default()
             },
             mode,
-            update: self.update(&format!("{path}.deploy.update_config"), deploy.update_config.as_ref()),
-            rollback: self.update(&format!("{path}.deploy.rollback_config"), deploy.rollback_config.as_ref()),
+            update: self.update(&format!("{path}.deploy.update_config"), deploy.update_config.as_ref(), UpdateConfig::safe()),
+            rollback: self.update(
+                &format!("{path}.deploy.rollback_config"),
+                deploy.rollback_config.as_ref(),
+                UpdateConfig::safe_rollback(),
+            ),
+            settings: Settings { release: Some(deploy::release_policy(&deploy)), ..Settings::default() },
             ports: self.ports(&path, service),
             endpoint: deploy::endpoint(&deploy),
             depends_on: self.dependencies(service),
@@ -249,13 +253,15 @@ impl Converter<'_> {
             ..ServiceSpec::default()
         };
         self.apply_extensions(&path, service, &mut spec);
+        if spec.mode.is_job() {
+            deploy::drop_update_defaults(&mut spec, &deploy);
+        }
         let container = &mut spec.task.container;
         container.values.extend(self.loaded.stored.mounts(&serde_json::to_string(container).unwrap_or_default()));
         let networks = self.attachments(&path, key, service);
         let spec = routes::mark_portless(spec);
         self.stack.services.push(StackService {
             key: key.to_owned(),
-            has_default_update: deploy.update_config.is_none() && spec.update == Default::default(),
             is_background_job: deploy.mode.is_empty()
                 && spec.mode.is_job()
                 && spec.schedule.is_none()

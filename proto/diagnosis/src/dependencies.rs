@@ -74,7 +74,13 @@ pub(crate) fn attribute(snapshot: &Snapshot, service: &ServiceFacts, diagnosis: 
     let (chain, stack) = ([dependents, &[service.name()]].concat(), stack_of(&service.spec().labels));
     let outage = |other: &ServiceFacts| {
         let is_candidate = !chain.contains(&other.name()) && chain.len() < MAX_CHAIN;
-        let is_out = |it: &Diagnosis| it.health == Health::Down || it.health == Health::Stopped && is_missed(service, other);
+        // A database without a restart policy stays down after it has exited with 0.
+        let has_quit = |it: &Diagnosis| {
+            let has_data = other.spec().may_complete() && other.spec().task.container.writable_volumes().next().is_some();
+            has_data && it.findings.first().is_some_and(|finding| finding.kind == FindingKind::Completed)
+        };
+        let is_out =
+            |it: &Diagnosis| it.health == Health::Down || (it.health == Health::Stopped || has_quit(it)) && is_missed(service, other);
         let mut theirs = is_candidate.then(|| diagnose_within(snapshot, other, &Focus::Service, &chain)).filter(is_out)?;
         theirs.findings.truncate(1);
         attribute(snapshot, other, &mut theirs, &chain);

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_types::alert::Rule;
+use cluster_types::verdict::FaultKind;
 use cluster_types::{HealthState, NodeState, ServiceState, Task, TaskState, UpdateCause, UpdateStatus};
 
 use crate::crashes::{MEMORY, MIN_STABLE_TIME, is_recent_crash};
@@ -91,6 +92,9 @@ pub(crate) fn healthy(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus
 
 /// Describes the service's update, unless it has completed.
 pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Finding> {
+    if let Some(finding) = failed_probation(snapshot, service) {
+        return Some(finding);
+    }
     let (name, update) = (service.name(), service.service.update.as_ref()?);
     let report = |kind, severity, summary: String| Finding::new(kind, severity, name, summary);
     let (noun, detail) = (if update.state.is_rollback() { "rollback" } else { "update" }, snapshot.quote(update.detail()));
@@ -142,6 +146,20 @@ pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Find
     Some(finding.with_evidence([progress]))
 }
 
+/// Describes a version that has failed after it had begun to serve, and that the leader does not undo.
+fn failed_probation(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Finding> {
+    let judgment = service.service.current_judgment().filter(|judgment| judgment.stays)?;
+    let fault = judgment.verdict.fault().filter(|fault| fault.kind == FaultKind::Probation)?;
+    let name = service.name();
+    let summary = format!("The last update of {name} has failed, and is still in effect: {}.", snapshot.quote(&fault.reason));
+    let finding = Finding::new(FindingKind::UpdatePaused, Severity::Failing, name, summary);
+    Some(
+        as_failed_update(finding, snapshot, service, "is still in effect")
+            .with_step("return to the previous version", service.rollback_command())
+            .with_step("or give this one another chance", format!("cluster service restart {name}")),
+    )
+}
+
 fn rolled_back(snapshot: &Snapshot, service: &ServiceFacts, update: &UpdateStatus) -> Finding {
     let (name, stored) = (service.name(), &service.service);
     let revision = stored.history.iter().rfind(|revision| revision.restores.is_some());
@@ -166,7 +184,9 @@ fn as_failed_update(finding: Finding, snapshot: &Snapshot, service: &ServiceFact
     let undone = stored.update.as_ref().filter(|update| update.state.is_rollback()).map(|update| update.base);
     let revision = stored.revision_of(undone.unwrap_or(stored.spec_version));
     let is_of_update = |task: &Task| stored.revision_of(task.spec_version) >= revision;
-    let output = last_failure(snapshot, service, is_of_update).map(|failure| failure.output).unwrap_or_default();
+    let judged = stored.judgment.as_ref().and_then(|it| it.verdict.fault().or(it.left.as_ref().and_then(|left| left.fault.as_ref())));
+    let judged = judged.map(|fault| fault.output.clone()).unwrap_or_default();
+    let output = last_failure(snapshot, service, is_of_update).map(|failure| failure.output).filter(|it| !it.is_empty()).unwrap_or(judged);
     let checks = service.tasks().filter(|task| is_of_update(task)).filter_map(|task| task.status.health.as_ref());
     let check = checks.filter(|health| health.state == HealthState::Unhealthy || !health.ready).last();
     let attention = if service.spec().mode.tasks() == Some(0) { Attention::None } else { Attention::Alert };

@@ -39,7 +39,7 @@ fn listeners<'a>(service: &'a ServiceFacts, task: &Task) -> Option<&'a Listeners
 }
 
 fn has_probation(service: &ServiceFacts) -> bool {
-    service.spec().compose().is_some_and(|options| options.has_probation)
+    service.spec().compose().is_some_and(|options| !options.traffic_ports.is_empty())
 }
 
 impl<'a> ClosedPort<'a> {

@@ -6,14 +6,15 @@
 use std::cell::Cell;
 
 /// Declares the bugs: those for the cluster simulator, for its outage and data scenarios, for the Raft
-/// simulator, and for the standby simulator.
+/// simulator, for the standby simulator, and for the release simulator.
 macro_rules! bugs {
     (
         $($(#[doc = $text:literal])+ $name:ident,)*;
         $($(#[doc = $outage_text:literal])+ $outage_name:ident,)*;
         $($(#[doc = $data_text:literal])+ $data_name:ident,)*;
         $($(#[doc = $log_text:literal])+ $log_name:ident,)*;
-        $($(#[doc = $standby_text:literal])+ $standby_name:ident,)*
+        $($(#[doc = $standby_text:literal])+ $standby_name:ident,)*;
+        $($(#[doc = $release_text:literal])+ $release_name:ident,)*
     ) => {
         /// A planted bug.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -23,6 +24,7 @@ macro_rules! bugs {
             $($(#[doc = $data_text])+ $data_name,)*
             $($(#[doc = $log_text])+ $log_name,)*
             $($(#[doc = $standby_text])+ $standby_name,)*
+            $($(#[doc = $release_text])+ $release_name,)*
         }
 
         impl Bug {
@@ -36,6 +38,8 @@ macro_rules! bugs {
             pub const LOG: &[Self] = &[$(Self::$log_name,)*];
             /// The bugs that the standby simulator can detect.
             pub const STANDBY: &[Self] = &[$(Self::$standby_name,)*];
+            /// The bugs that the release simulator can detect.
+            pub const RELEASE: &[Self] = &[$(Self::$release_name,)*];
         }
     };
 }
@@ -223,6 +227,21 @@ bugs! {
     LagNeverMarked,
     /// A standby takes over from an owner that needs no lease.
     SuspendedOwnerReplaced,
+    ;
+    /// A new container takes over although it answers worse than the one that it replaces.
+    AnswerIgnored,
+    /// A release counts as proven as soon as it serves.
+    ProbationSkipped,
+    /// The routers' reports of failing requests are ignored.
+    FailingPathIgnored,
+    /// A container that its host has ended counts against its release.
+    HostFaultBlamed,
+    /// A failure during the outage of a dependency counts against the release.
+    OutageBlamed,
+    /// Requests that fail in both versions count against the new one.
+    EarlierFailuresIgnored,
+    /// A return starts an older image on data that a newer one has written.
+    WrittenDataIgnored,
 }
 
 thread_local! {

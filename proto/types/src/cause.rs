@@ -52,6 +52,10 @@ pub enum Cause {
     Exit,
     /// The container ended together with its host.
     HostRestarted,
+    /// The host's disk was full when the container failed.
+    DiskFull,
+    /// The node had no lease on one of the container's volumes.
+    Fenced,
     /// Only the text describes the cause.
     Other,
 }
@@ -102,7 +106,7 @@ words!(NodeFilter, "filter": Availability = "availability", Constraint = "constr
 
 impl Cause {
     /// The causes that nodes report.
-    pub const REPORTED: [Self; 10] = [
+    pub const REPORTED: [Self; 12] = [
         Self::Image,
         Self::Mount,
         Self::Executable,
@@ -113,6 +117,8 @@ impl Cause {
         Self::OutOfMemory,
         Self::Exit,
         Self::HostRestarted,
+        Self::DiskFull,
+        Self::Fenced,
     ];
 
     /// Returns the name in the API and in events, which never changes.
@@ -136,8 +142,16 @@ impl Cause {
             Self::OutOfMemory => "out-of-memory",
             Self::Exit => "exit",
             Self::HostRestarted => "host-restarted",
+            Self::DiskFull => "disk-full",
+            Self::Fenced => "fenced",
             Self::Other => "other",
         }
+    }
+
+    /// Returns whether the task's host has ended it, so that any version would have failed.
+    #[must_use]
+    pub fn is_host_fault(&self) -> bool {
+        matches!(self, Self::HostRestarted | Self::DiskFull | Self::Fenced)
     }
 
     /// Returns whether the task waits for other work to finish, and not for a suitable node.

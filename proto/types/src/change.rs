@@ -141,7 +141,8 @@ pub enum ServiceStep {
     /// address is outside the blocks reserved for services.
     Endpoint(Endpoint),
     /// Restores an earlier spec from the history as a new revision, and starts a rollback. Rejected
-    /// if the current spec is no longer `from`, or `to` is not in the history.
+    /// if the current spec is no longer `from`, or `to` is not in the history. Only log entries from before
+    /// format 28 have it, and it cannot be converted without the state.
     RollBack {
         /// The spec version to roll back from.
         from: Version,
@@ -157,6 +158,8 @@ pub enum ServiceStep {
     Job(JobStatus),
     /// Records why tasks cannot be scheduled, for each spec version that has pending tasks.
     Unplaced(Vec<UnschedulableReason>),
+    /// Stores the judge's record. Rejected if a spec that it refers to is no longer kept.
+    Judged(Box<crate::verdict::Judgment>),
     /// Switches the service to another version of a secret or config, as a new revision. Rejected
     /// if the service does not use that object or the version no longer exists.
     Renew {
@@ -184,6 +187,9 @@ pub enum ServiceStep {
         is_undo: bool,
         /// Whether a job runs. Otherwise it counts as complete.
         runs: bool,
+        /// The number of the revision that it returns to, if a user or the judge has chosen one.
+        #[serde(default, skip_serializing_if = "Option::is_none")]
+        revision: Option<u64>,
     },
 }
 
@@ -227,6 +233,8 @@ pub enum NamedStep {
     Repository(crate::backup::RepositoryStep),
     /// Changes a release.
     Release(crate::release::ReleaseStep),
+    /// Records the image with which the named service has last run on a volume.
+    Written(String, crate::verdict::Writer),
 }
 
 /// The reason that a change was not applied.

@@ -19,8 +19,10 @@ pub use upload::{Upload, UploadStorage};
 
 /// The settings of a container from a Compose file. Their presence also selects Compose's behavior
 /// for names, addresses, health checks and exit codes.
+///
+/// Unknown fields are ignored, because the records of running containers can have one that only managers used.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(deny_unknown_fields, default)]
+#[serde(default)]
 pub struct ComposeOptions {
     /// The name that Compose gives the containers, without the replica number, such as `shop-web`.
     pub container_prefix: String,
@@ -39,9 +41,6 @@ pub struct ComposeOptions {
     /// Whether an unhealthy container is replaced, as in Swarm. Otherwise it keeps running.
     #[serde(skip_serializing_if = "is_default")]
     pub replaces_unhealthy: bool,
-    /// Whether a new task must prove itself before it takes over from the old task in an update.
-    #[serde(skip_serializing_if = "is_default")]
-    pub has_probation: bool,
     /// The TCP ports that routes and published ports lead to. The node reports when the container
     /// listens on one of them.
     #[serde(skip_serializing_if = "is_default")]

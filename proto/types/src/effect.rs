@@ -84,6 +84,7 @@ impl ServiceStep {
             Self::Endpoint(endpoint) => service.endpoint = endpoint.clone(),
             Self::Job(job) => service.job = Some(job.clone()),
             Self::Unplaced(unplaced) => service.unplaced.clone_from(unplaced),
+            Self::Judged(judgment) => service.judgment = Some(judgment.clone()),
             Self::RollBack { .. } | Self::Renew { .. } | Self::Control(..) | Self::Judge { .. } | Self::Restored { .. } => {}
         }
     }

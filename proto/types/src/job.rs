@@ -2,7 +2,22 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::Timestamp;
+use crate::{TemplateId, Timestamp};
+
+/// What is expected of a service's containers, which decides when a release has succeeded and what may stop them.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Lifecycle {
+    /// They keep running.
+    Server,
+    /// They keep running, or exit with 0 when their work is done.
+    MayComplete,
+    /// They run to completion once for each version, as a migration does.
+    Once,
+    /// They are not restarted, nothing waits for them, and they may never exit.
+    Background,
+    /// They run to completion on a schedule.
+    Scheduled,
+}
 
 /// The schedule of a recurring job.
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
@@ -62,6 +77,12 @@ pub struct JobStatus {
     /// complete, whatever became of its last run.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub is_restored: bool,
+    /// What the current run executes. Runs from before format 28 do not have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub template: Option<TemplateId>,
+    /// Whether a container of the current run has executed its command.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_started: bool,
 }
 
 impl JobStatus {
@@ -98,6 +119,12 @@ pub struct JobRun {
     pub wanted: u64,
     /// The result: `completed`, `failed`, `replaced` or `left out` (skipped).
     pub outcome: String,
+    /// What the run executed. Skipped runs and those from before format 28 do not have it.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub template: Option<TemplateId>,
+    /// Whether a container of the run has executed its command.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_started: bool,
 }
 
 impl JobRun {

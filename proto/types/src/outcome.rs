@@ -1,10 +1,6 @@
-//! The outcome of a change to a service: whether the change has succeeded, or why it cannot
-//! succeed. The outcome is computed on demand and never stored.
+//! How far the tasks of a service have come with a change, at one point in time. It is computed on demand.
 //!
-//! The managers call [`RolloutReport::of`] and send the result to clients. A client calls it itself
-//! only if the managers are too old to send a result. A report describes a single point in time. A
-//! caller that waits for a rollout must decide how long `Succeeded` or `Unschedulable` has to
-//! persist before it treats that outcome as final.
+//! The judge of `cluster-decide` adds what needs time or blame, and clients print its conclusion.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -40,7 +36,7 @@ pub struct RolloutScope {
     pub rollback: bool,
     /// If the change started a job run, the number of that run. Earlier runs are ignored.
     pub run: Option<u64>,
-    /// Whether the service has been [idle](Self::is_idle) for [`RECONCILE_GRACE_PERIOD`].
+    /// Whether the managers have processed the change. They set this themselves.
     pub reconciled: bool,
 }
 
@@ -82,6 +78,8 @@ pub struct RolloutReport {
     pub goal: u64,
     /// The number of tasks of the previous spec that are still serving.
     pub old: u64,
+    /// Whether the outcome is the result of the change, so that a wait for it is over.
+    pub is_final: bool,
 }
 
 impl RolloutScope {
@@ -153,7 +151,7 @@ impl RolloutReport {
         let (done, goal, old) = rollout.count(counts);
         let decided = if service.spec.mode.is_job() { rollout.job_outcome(done, goal) } else { rollout.update_outcome() };
         let outcome = decided.unwrap_or_else(|| rollout.task_outcome(done, goal));
-        Self { outcome, reason: rollout.reason(outcome).unwrap_or_default(), done, goal, old }
+        Self { outcome, reason: rollout.reason(outcome).unwrap_or_default(), done, goal, old, is_final: false }
     }
 }
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use serde::{Deserialize, Serialize};
 
 use crate::route::words;
-use crate::{ContainerSpec, NamedId, NetworkId, NetworkSpec, Payload, ServiceSpec, Timestamp, Version};
+use crate::{ContainerSpec, Lifecycle, NamedId, NetworkId, NetworkSpec, Payload, ServiceSpec, Timestamp, Version};
 
 /// The number of releases that each stack keeps, unless the cluster has another setting.
 pub const DEFAULT_KEPT_RELEASES: u32 = 10;
@@ -47,6 +47,9 @@ pub struct Release {
     pub result: ReleaseResult,
     /// The log index at which the result last changed.
     pub decided: Version,
+    /// The log index at which the stack's newest deploy was applied or began to wait. An older one that still waits has lost.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub newest_deploy: Option<Version>,
 }
 
 /// The command that created a release.
@@ -67,15 +70,27 @@ pub enum Origin {
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub struct Traits {
-    /// The services with their own update settings, which decide what a failure leads to.
-    pub own_updates: BTreeSet<String>,
-    /// The jobs that nothing waits for, and that may never exit.
-    pub background: BTreeSet<String>,
+    /// The lifecycles of the jobs whose specs would suggest another one.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub lifecycles: BTreeMap<String, Lifecycle>,
     /// The environment variables whose values a plan may show.
     pub public_variables: BTreeSet<String>,
     /// What the last deploy of this release took from files that another machine may lack, if that is known.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub inputs: Option<LocalInputs>,
+}
+
+impl Traits {
+    /// Returns the names of the jobs that nothing waits for, and that may never exit.
+    pub fn background_jobs(&self) -> impl Iterator<Item = &String> {
+        self.lifecycles.iter().filter(|(_, lifecycle)| **lifecycle == Lifecycle::Background).map(|(name, _)| name)
+    }
+
+    /// Returns whether a service is one of those.
+    #[must_use]
+    pub fn is_background(&self, name: &str) -> bool {
+        self.lifecycles.get(name) == Some(&Lifecycle::Background)
+    }
 }
 
 /// The settings that a deploy took from environment files, without their values. Paths are relative to the project.
@@ -128,6 +143,12 @@ pub struct ReleaseResult {
     pub notes: Vec<String>,
     /// The services that the undoing changed, and the log index after which it did so.
     pub returned: (BTreeSet<String>, Version),
+    /// The last output of the container that showed the failure.
+    #[serde(default, skip_serializing_if = "String::is_empty")]
+    pub output: String,
+    /// Whether the release had succeeded before it failed, so that no command has reported the failure.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub had_succeeded: bool,
 }
 
 /// The state of a release.
@@ -136,7 +157,7 @@ pub enum ReleaseState {
     /// Its services are starting or being updated.
     #[default]
     InProgress,
-    /// All services that it changed are healthy.
+    /// All services that it changed serve. Their probation can still undo it.
     Succeeded,
     /// It failed and is still in effect. It succeeds if its services recover.
     Failed,
@@ -150,9 +171,33 @@ pub enum ReleaseState {
     Superseded,
 }
 
-words!(ReleaseState, "state": InProgress = "in progress", Succeeded = "succeeded", Failed = "failed", Undoing = "undoing", Undone = "undone", UndoFailed = "undo failed", Superseded = "superseded");
+/// The result of a release as users see it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum ReleaseOutcome {
+    /// The managers are still starting it, or are returning from it.
+    InProgress,
+    /// It serves, or has served until the next release.
+    Succeeded,
+    /// It is not in effect, because it failed or was replaced before it served.
+    Undone,
+    /// It does not work, and a user must act.
+    Failed,
+}
+
+words!(ReleaseOutcome, "state": InProgress = "in progress", Succeeded = "succeeded", Undone = "undone", Failed = "failed");
 
 impl ReleaseState {
+    /// Returns what users see.
+    #[must_use]
+    pub fn outcome(self) -> ReleaseOutcome {
+        match self {
+            Self::InProgress | Self::Undoing => ReleaseOutcome::InProgress,
+            Self::Succeeded => ReleaseOutcome::Succeeded,
+            Self::Undone | Self::Superseded => ReleaseOutcome::Undone,
+            Self::Failed | Self::UndoFailed => ReleaseOutcome::Failed,
+        }
+    }
+
     /// Returns whether the managers are still working on the release.
     #[must_use]
     pub fn is_open(self) -> bool {
@@ -165,12 +210,18 @@ impl ReleaseState {
         matches!(self, Self::Undoing | Self::Undone)
     }
 
+    /// Returns whether the services have been given their earlier specs again, whether or not those work.
+    #[must_use]
+    pub fn has_returned(self) -> bool {
+        self.is_reverted() || self == Self::UndoFailed
+    }
+
     /// Returns the position of the release that a stack runs, given the states of all of its releases.
     #[must_use]
     pub fn position_in_effect(states: &[Self]) -> Option<usize> {
         (0..states.len()).rfind(|&position| match states[position] {
             Self::Superseded => position + 1 == states.len(),
-            state => !state.is_reverted() && state != Self::UndoFailed,
+            state => !state.has_returned(),
         })
     }
 }
@@ -198,6 +249,8 @@ pub enum ReleaseStep {
     Keep(NamedId),
     /// Replaces [`Traits::inputs`], after a deploy that has changed no service.
     Inputs(LocalInputs),
+    /// Sets [`Release::newest_deploy`] to the index of the log entry.
+    Queue,
 }
 
 impl Release {

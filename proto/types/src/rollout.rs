@@ -174,6 +174,12 @@ pub struct UpdateStatus {
     /// The result of the canary analysis, including the measurements.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub verdict: Option<String>,
+    /// Whether a new task has answered its probe. Until then, requests wait even if no old task is left.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub has_answered: bool,
+    /// Why the update cannot continue. The judge then pauses it or returns to an earlier spec.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub fault: Option<Box<crate::verdict::Fault>>,
 }
 
 impl UpdateStatus {
@@ -208,8 +214,9 @@ impl crate::Service {
     pub fn update_cause(&self) -> Option<UpdateCause> {
         let update = self.update.as_ref()?;
         let config = update.config.unwrap_or(self.spec.update);
-        let has_failed =
+        let is_exceeded =
             config.failure_action != FailureAction::Continue && config.max_failure_ratio.is_exceeded(update.failed, update.places);
+        let has_failed = is_exceeded || update.fault.is_some();
         let rollback = self.history.iter().rfind(|revision| revision.restores.is_some());
         match (update.state, rollback.map(|revision| revision.author.by.as_str())) {
             (UpdateState::Updating | UpdateState::Canary | UpdateState::Completed, _) => None,

@@ -97,7 +97,7 @@ pub enum Scheme {
 }
 
 /// The protocol between the router and a container.
-#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 pub enum AppProtocol {
     /// HTTP/1.1, or HTTP/2 for gRPC requests.

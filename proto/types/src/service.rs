@@ -39,6 +39,9 @@ pub struct Service {
     /// The reasons that tasks cannot be scheduled. Written by the scheduler.
     #[serde(default)]
     pub unplaced: Vec<UnschedulableReason>,
+    /// The verdict on the latest change, unless the service is updated as in Swarm. Written by the judge.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub judgment: Option<Box<crate::verdict::Judgment>>,
 }
 
 /// The reason that the tasks of one spec version cannot be scheduled. It is stored once on the
@@ -71,6 +74,7 @@ impl Service {
             endpoint: Endpoint::default(),
             job: None,
             unplaced: Vec::new(),
+            judgment: None,
         }
     }
 
@@ -81,6 +85,15 @@ impl Service {
         // Scaling raises a revision's spec version without creating a new revision, so we look for
         // the first revision at or above `version` instead of an exact match.
         self.history.iter().find(|revision| revision.spec_version >= version).map_or(0, |revision| revision.number)
+    }
+
+    /// Returns the judge's record, unless the judge has yet to see the latest change.
+    #[must_use]
+    pub fn current_judgment(&self) -> Option<&crate::verdict::Judgment> {
+        let judgment = self.judgment.as_deref()?;
+        // Any change gives a failed version another chance, even scaling.
+        let is_retried = judgment.verdict.fault().is_some() && self.spec_version > judgment.target;
+        (self.history.last()?.number == judgment.revision && !is_retried).then_some(judgment)
     }
 
     /// Returns whether the service is a job whose current spec was restored without a run.
@@ -95,6 +108,13 @@ impl Service {
         let waits =
             |update: &UpdateStatus| update.state == UpdateState::Canary && update.target == self.spec_version && update.verdict.is_none();
         self.spec.update.judge.is_some() && self.update.as_ref().is_some_and(waits)
+    }
+
+    /// Returns whether the update cannot continue until a user promotes its canaries or ends a pause of their own.
+    #[must_use]
+    pub fn awaits_user(&self) -> bool {
+        let waits = |update: &UpdateStatus| update.state.is_waiting_for_user() && update.fault.is_none();
+        self.update.as_ref().is_some_and(waits) && !self.awaits_canary_analysis()
     }
 
     /// Returns whether the service accepts external traffic on every host, through an ingress port

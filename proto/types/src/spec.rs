@@ -154,10 +154,10 @@ impl ServiceSpec {
             && self.depends_on.iter().any(|it| it.service == job.name && it.condition == crate::DependencyCondition::Completed)
     }
 
-    /// Returns whether the cluster runs the service for its own purposes, such as a restore test.
+    /// Returns whether the cluster runs the service for its own purposes, such as a restore test or a comparison.
     #[must_use]
     pub fn is_internal(&self) -> bool {
-        self.labels.contains_key(crate::backup::SCRATCH_LABEL)
+        [crate::backup::SCRATCH_LABEL, crate::verdict::COMPARISON_LABEL].iter().any(|label| self.labels.contains_key(*label))
     }
 
     /// Returns the ports that each task publishes on its host.

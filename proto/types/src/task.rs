@@ -155,6 +155,15 @@ pub struct ContainerStatus {
     /// same files.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub skipped_edits: Vec<String>,
+    /// Whether the container has ended before its command could be executed.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub never_started: bool,
+}
+
+impl ContainerStatus {
+    fn has_started(&self) -> bool {
+        !self.never_started && (self.pid.is_some() || self.exit_code.is_some())
+    }
 }
 
 /// A published port as it is bound on the task's host.
@@ -193,6 +202,13 @@ impl Task {
     #[must_use]
     pub fn should_run(&self) -> bool {
         self.desired <= DesiredState::Running
+    }
+
+    /// Returns whether the task's command has been executed, so that it may have changed data.
+    #[must_use]
+    pub fn has_started(&self) -> bool {
+        let container = self.status.container.as_ref();
+        self.life.ran.is_some() || self.status.state == TaskState::Complete || container.is_some_and(ContainerStatus::has_started)
     }
 
     /// Returns whether the task may be using a node's resources, which is the case from assignment

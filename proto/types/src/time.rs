@@ -29,6 +29,12 @@ impl Timestamp {
         Self(self.0.saturating_add(u64::try_from(after.as_millis()).unwrap_or(u64::MAX)))
     }
 
+    /// Returns the time that lies `before` earlier, or the epoch.
+    #[must_use]
+    pub fn minus(self, before: Duration) -> Self {
+        Self(self.0.saturating_sub(u64::try_from(before.as_millis()).unwrap_or(u64::MAX)))
+    }
+
     /// Translates this timestamp to another clock that reads `to` when the original clock reads
     /// `from`. An unknown timestamp stays unknown.
     #[must_use]

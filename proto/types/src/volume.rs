@@ -118,6 +118,9 @@ pub struct Volume {
     /// restores them or accepts the current data.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub held_backups: BTreeSet<String>,
+    /// For each service that has run with write access to the volume, the last image that did.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub written_by: BTreeMap<String, crate::verdict::Writer>,
 }
 
 impl Volume {

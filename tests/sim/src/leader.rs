@@ -13,8 +13,8 @@ mod control;
 mod decide;
 mod inventory;
 mod moves;
+mod previews;
 mod relay;
-mod releases;
 mod reports;
 mod restores;
 mod routes;
@@ -204,7 +204,7 @@ impl Manager {
         self.watch_decider(context);
         self.run_alerting(context);
         self.run_autoscaling(context);
-        self.review_releases(context);
+        self.expire_previews(context);
     }
 
     /// Handles an entry that was applied while this manager is the leader.

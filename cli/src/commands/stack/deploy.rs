@@ -10,7 +10,7 @@ use cluster_client::deploy::{
 use cluster_client::releases::{self, StartedRelease};
 use cluster_client::{Client, Failure, ServiceView};
 use cluster_compose::stack::Stack;
-use cluster_types::release::ReleaseState;
+use cluster_types::release::ReleaseOutcome;
 use tokio::time::Instant;
 
 use super::files::ComposeFiles;
@@ -257,13 +257,15 @@ pub(crate) async fn follow(client: &Client, stack: &str, release: &StartedReleas
 /// Describes a release for which the wait has succeeded.
 async fn describe_result(client: &Client, stack: &str, number: u64) -> Result<String, Failure> {
     let all = releases::list(client, stack).await?;
-    let state = all.iter().find(|it| it.content.number == number).map(|it| it.state());
-    let is_latest = all.iter().all(|it| it.content.number <= number);
-    Ok(match state {
-        Some(state) if state.is_open() => {
+    let release = all.iter().find(|it| it.content.number == number);
+    Ok(match release.map(|it| (it.state(), &it.content)) {
+        Some((ReleaseOutcome::InProgress, _)) => {
             format!("release {number} of {stack} is in progress until its updates are promoted or resumed; see: cluster status")
         }
-        _ if is_latest && state != Some(ReleaseState::Superseded) => format!("{stack} runs release {number}"),
+        Some((_, release)) if release.is_current && !release.is_superseded && release.probation_until_ms > 0 => {
+            format!("{stack} runs release {number}; the managers keep watching it, and undo it if it fails")
+        }
+        Some((_, release)) if release.is_current && !release.is_superseded => format!("{stack} runs release {number}"),
         _ => format!("a later change has followed release {number} of {stack}; see what runs: cluster history -p {stack}"),
     })
 }
@@ -301,6 +303,7 @@ pub(crate) fn show(event: DeployEvent<'_>) {
         DeployEvent::Waiting(reason) => format!("retrying for up to a minute: {reason}"),
         DeployEvent::Removed { noun, name } => format!("removed {noun} {name}"),
         DeployEvent::Kept { noun, name, users } => format!("kept {noun} {name}: it is used by {}", users.join(", ")),
+        DeployEvent::KeptForProbation(name) => format!("kept secret {name} until the release can no longer be undone"),
         DeployEvent::PluginDataKept { volume, plugin } => format!("kept the data of volume {volume}, which the plugin {plugin} stores"),
         DeployEvent::VolumeKept(name) => format!("kept volume {name}; to delete its data: cluster volume rm {name}"),
     });

@@ -70,7 +70,7 @@ async fn close(client: &Client, name: &str) -> Result<(), Failure> {
 pub(crate) async fn remove(client: &Client, name: &str, volumes: &[VolumeView], yes: bool) -> Result<(), Failure> {
     let mut planned = plan_removal(client, name).await?;
     let action = pb::stack_step::Action::Remove.into();
-    let step = |view: &VolumeView| pb::StackStep { action, noun: "volume".to_owned(), name: view.name().to_owned(), fields: Vec::new() };
+    let step = |view: &VolumeView| pb::StackStep { action, noun: "volume".to_owned(), name: view.name().to_owned(), ..Default::default() };
     planned.steps.extend(volumes.iter().map(step));
     print::status(render::plan(name, &planned).trim_end());
     if !volumes.is_empty() {

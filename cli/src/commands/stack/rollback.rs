@@ -3,7 +3,7 @@
 use clap::Args;
 use cluster_client::releases::{self, Derivation, Masked};
 use cluster_client::{Client, Exit, Failure};
-use cluster_types::release::ReleaseState;
+use cluster_types::release::ReleaseOutcome;
 
 use super::deploy::{confirm, follow};
 use crate::commands::service::message::MessageFlag;
@@ -68,7 +68,7 @@ impl Rollback {
 /// A rollback that has nothing to change has not succeeded unless the stack works.
 async fn check_last_result(client: &Client, stack: &str) -> Result<(), Failure> {
     let Some(last) = releases::list(client, stack).await?.pop() else { return Ok(()) };
-    if !matches!(last.state(), ReleaseState::Failed | ReleaseState::UndoFailed) {
+    if last.state() != ReleaseOutcome::Failed {
         return Ok(());
     }
     let what =

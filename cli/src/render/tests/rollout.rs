@@ -180,6 +180,8 @@ fn a_job_is_pretty_printed() {
         completed: 1,
         wanted: 2,
         outcome: outcome.into(),
+        template: None,
+        has_started: true,
     };
     job.service.job = Some(JobStatus {
         iteration: 2,

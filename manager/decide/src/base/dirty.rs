@@ -6,9 +6,11 @@
 //! to `all`. The set may contain more than really changed, but never less; a property test compares
 //! each pass with a full pass.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
-use cluster_types::{Event, EventKind, NamedContent, NodeId, Object, ServiceId, Task, TaskAddress, TaskState, bug, obsolete_in};
+use cluster_types::{
+    Event, EventKind, NamedContent, NodeId, Object, ServiceId, Task, TaskAddress, TaskState, Timestamp, bug, obsolete_in, stack_of,
+};
 
 use crate::base::stack_objects;
 
@@ -33,6 +35,10 @@ pub struct Dirty {
     pub(crate) freed: BTreeSet<TaskAddress>,
     /// Whether obsolete objects of a stack may be waiting for removal.
     pub(crate) obsolete: bool,
+    /// Services that only the judge must look at again, each with the time from which it must.
+    pub(crate) judged: BTreeMap<ServiceId, Timestamp>,
+    /// Stacks whose releases changed, or that lost a service.
+    pub(crate) stacks: BTreeSet<String>,
 }
 
 impl Dirty {
@@ -40,6 +46,16 @@ impl Dirty {
     #[must_use]
     pub fn all() -> Self {
         Self { all: true, ..Self::default() }
+    }
+
+    /// Adds a service about which a node has replied.
+    pub fn note_reply(&mut self, service: ServiceId) {
+        self.services.insert(service);
+    }
+
+    /// Adds a service about which the routers have reported.
+    pub fn note_traffic(&mut self, service: ServiceId) {
+        self.judged.insert(service, Timestamp::default());
     }
 
     /// Adds the objects that an event affects to the set. The view of the next pass must include
@@ -56,6 +72,7 @@ impl Dirty {
             }
             Object::Service(service) => {
                 self.services.insert(service.id);
+                self.stacks.extend(stack_of(&service.spec.labels).filter(|_| event.kind == EventKind::Removed).map(str::to_owned));
                 // A service that was removed or whose VIPs changed may have freed addresses, which
                 // counts as a change in capacity.
                 let before = event.before.as_ref().and_then(Object::service).map(|before| &before.endpoint.vips);
@@ -77,6 +94,7 @@ impl Dirty {
             // target holds tasks during a recovery. Other named objects do not affect scheduling.
             Object::Named(named) => {
                 self.all |= named.content.backup_target().is_some();
+                self.stacks.extend(named.content.release().map(|release| release.stack.clone()));
                 if let Some(set) = named.content.standby() {
                     self.room = true;
                     self.nodes.insert(set.pair.owner);

@@ -10,13 +10,15 @@ use std::rc::Rc;
 use std::sync::Arc;
 
 use cluster_state::View;
+use cluster_types::evidence::TrafficQuery;
 use cluster_types::{
-    Author, Change, DesiredState, IdStream, Meta, NamedId, Node, NodeId, NodeStep, Object, ObjectKey, Service, ServiceId, ServiceSpec,
-    ServiceStep, Task, TaskAddress, TaskId, TaskState, TaskStatus, TaskStep, Timestamp, UpdateStatus, Version,
+    Change, DesiredState, IdStream, Meta, NamedId, Node, NodeId, NodeStep, Object, ObjectKey, Service, ServiceId, ServiceSpec, ServiceStep,
+    Task, TaskAddress, TaskId, TaskState, TaskStatus, TaskStep, Timestamp, UpdateStatus, Version,
 };
 
 use crate::base::dirty::Dirty;
-use crate::base::measurements::Measurements;
+use crate::base::evidence::Inquiry;
+use crate::base::measurements::{DiskPressure, Measurements};
 use crate::base::plan::{Note, Plan};
 use crate::base::pools::Pools;
 use crate::base::slots::Slots;
@@ -35,6 +37,11 @@ pub(crate) struct Draft<'a> {
     pub(crate) wants_memory: bool,
     /// Becomes [`Plan::pings`].
     pub(crate) pings: BTreeSet<NodeId>,
+    /// Becomes [`Plan::inquiries`].
+    pub(crate) inquiries: Vec<Inquiry>,
+    /// Becomes [`Plan::watched`].
+    pub(crate) watched: Vec<TrafficQuery>,
+    transactions: Vec<Vec<Change>>,
     dirty: &'a Dirty,
     chance: IdStream,
     ids: BTreeMap<ServiceId, IdStream>,
@@ -90,6 +97,9 @@ impl<'a> Draft<'a> {
             measurements: Measurements::default(),
             wants_memory: false,
             pings: BTreeSet::new(),
+            inquiries: Vec::new(),
+            watched: Vec::new(),
+            transactions: Vec::new(),
             dirty,
             chance: IdStream::new(seed, u128::from(view.index().0)),
             ids: BTreeMap::new(),
@@ -118,7 +128,17 @@ impl<'a> Draft<'a> {
             Step::Change(change) => Some(*change),
         });
         let changes = self.before.into_iter().chain(steps).collect();
-        Plan { changes, wake_at: self.wake_at, notes: self.notes, carry: self.carry, wants_memory: self.wants_memory, pings: self.pings }
+        Plan {
+            changes,
+            transactions: self.transactions,
+            inquiries: self.inquiries,
+            watched: self.watched,
+            wake_at: self.wake_at,
+            notes: self.notes,
+            carry: self.carry,
+            wants_memory: self.wants_memory,
+            pings: self.pings,
+        }
     }
 
     // Reading the state.
@@ -186,6 +206,46 @@ impl<'a> Draft<'a> {
     /// Returns whether this pass changes the address blocks of a network.
     pub(crate) fn changes_blocks(&self, network: ObjectKey) -> bool {
         self.before.iter().any(|change| change.key() == network)
+    }
+
+    /// Returns whether this pass has changed a service or one of its tasks, so that the view is behind.
+    pub(crate) fn has_touched(&self, service: ServiceId) -> bool {
+        self.touched_services.contains(&service)
+    }
+
+    /// Returns whether new containers would probably fail on a node, whatever they run.
+    pub(crate) fn is_unfit(&self, node: NodeId) -> bool {
+        self.measurements.disks.get(&node) == Some(&DiskPressure::Exhausted)
+            || self.node(node).is_some_and(|node| node.network_fault().is_some())
+    }
+
+    /// Returns the services that the judge must look at, and keeps the timers of the others.
+    pub(crate) fn judgments_due(&mut self) -> BTreeSet<ServiceId> {
+        let mut due = self.services_due();
+        for (service, at) in &self.dirty.judged {
+            if *at <= self.now {
+                due.insert(*service);
+            } else if !due.contains(service) {
+                self.judge_at(*at, *service);
+            }
+        }
+        due
+    }
+
+    /// Returns the stacks whose releases have changed, or that have lost a service.
+    pub(crate) fn stacks_due(&self) -> BTreeSet<String> {
+        if self.is_full() { self.view.releases().map(|(_, release)| release.stack.clone()).collect() } else { self.dirty.stacks.clone() }
+    }
+
+    /// Schedules a pass at `at` in which the judge looks at the service. Earlier passes need not.
+    pub(crate) fn judge_at(&mut self, at: Timestamp, service: ServiceId) {
+        self.carry.judged.entry(service).and_modify(|earlier| *earlier = at.min(*earlier)).or_insert(at);
+        self.wake_any(at);
+    }
+
+    /// Makes the judge look at the service in the next pass, whenever that runs.
+    pub(crate) fn judge_again(&mut self, service: ServiceId) {
+        self.carry.judged.insert(service, Timestamp::default());
     }
 
     /// Returns whether this is a full pass.
@@ -363,9 +423,24 @@ impl<'a> Draft<'a> {
         self.push(Change::Service(service, ServiceStep::Update(status)));
     }
 
-    /// Rolls a service back to an earlier spec. The rest of this pass does not see the new spec.
-    pub(crate) fn roll_back(&mut self, service: &Service, to: Version, author: Author) {
-        self.push(Change::Service(service.id, ServiceStep::RollBack { from: service.spec_version, to, author }));
+    /// Returns whether a transaction of this pass changes an object.
+    pub(crate) fn transacts(&self, key: ObjectKey) -> bool {
+        self.transactions.iter().flatten().any(|change| change.key() == key)
+    }
+
+    /// Adds changes that take effect together. The rest of this pass does not see them.
+    pub(crate) fn transact(&mut self, changes: Vec<Change>) {
+        // A rejection produces no event, so the next pass looks at the same objects again.
+        for key in changes.iter().map(Change::key) {
+            match key {
+                ObjectKey::Service(id) => self.recheck_service(id),
+                ObjectKey::Named(id) => {
+                    self.carry.stacks.extend(self.view.named(id).and_then(|it| Some(it.content.release()?.stack.clone())))
+                }
+                _ => {}
+            }
+        }
+        self.transactions.push(changes);
     }
 
     /// Adds a change to the plan and makes it visible to later steps.
@@ -428,8 +503,6 @@ impl<'a> Draft<'a> {
     fn step_service(&mut self, id: ServiceId, step: &ServiceStep) {
         let Some(service) = self.service(id) else { return };
         let mut next = Service::clone(&service);
-        // `apply_to` ignores a rollback step. The restored spec appears in the next pass, and the
-        // rest of this pass must not depend on it.
         step.apply_to(&mut next);
         self.services.insert(id, Arc::new(next));
         self.touch(id);

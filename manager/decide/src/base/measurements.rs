@@ -5,6 +5,8 @@ use std::sync::Arc;
 
 use cluster_types::{NodeId, TaskId, Timestamp};
 
+use super::evidence::Evidence;
+
 /// The measurements that a pass may use.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct Measurements {
@@ -17,6 +19,11 @@ pub struct Measurements {
     /// The recent use of memory, or `None` if the caller never measures it. A plan asks for it with
     /// [`Plan::wants_memory`](crate::Plan::wants_memory).
     pub memory: Option<Arc<MemoryUse>>,
+    /// The nodes' replies to [`Plan::inquiries`](crate::Plan::inquiries) and [`Plan::watched`](crate::Plan::watched), or
+    /// `None` if the caller never asks them. Every running container then counts as answering.
+    pub evidence: Option<Arc<Evidence>>,
+    /// The nodes whose disks are critically full.
+    pub disks: Arc<BTreeMap<NodeId, DiskPressure>>,
 }
 
 impl Measurements {
@@ -24,6 +31,15 @@ impl Measurements {
     pub(crate) fn has_heard(&self, node: NodeId, at: Timestamp) -> bool {
         self.heard.as_ref().is_none_or(|heard| heard.get(&node).is_some_and(|last| *last >= at))
     }
+}
+
+/// How little room a node's disk has.
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub enum DiskPressure {
+    /// So little that new tasks should start elsewhere.
+    Critical,
+    /// So little that a failure on the node says nothing about a container.
+    Exhausted,
 }
 
 /// The memory in use, in bytes and without reclaimable caches.

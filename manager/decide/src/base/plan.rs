@@ -1,10 +1,16 @@
 //! The result of a pass.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
+use cluster_types::evidence::TrafficQuery;
 use cluster_types::{Change, NodeId, ObjectKey, Timestamp};
 
 use crate::base::dirty::Dirty;
+use crate::base::evidence::Inquiry;
+
+/// How long a query in [`Plan::watched`] lasts. A later pass renews it in time if it is still needed.
+pub const WATCH_PERIOD: Duration = Duration::from_secs(12);
 
 /// A log message about a decision.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -21,6 +27,8 @@ pub struct Plan {
     /// The changes to propose, in order, with `EntryMode::Each`: a stale change is rejected when it
     /// is applied, and the others still take effect.
     pub changes: Vec<Change>,
+    /// Further log entries, to propose after `changes`. Each takes effect as a whole or not at all.
+    pub transactions: Vec<Vec<Change>>,
     /// When to run the next pass if no event arrives.
     pub wake_at: Option<Timestamp>,
     /// Log messages about the decisions.
@@ -33,4 +41,8 @@ pub struct Plan {
     pub wants_memory: bool,
     /// The nodes from which later passes need a message, without waiting for their next heartbeat.
     pub pings: BTreeSet<NodeId>,
+    /// The questions to nodes whose replies later passes need. A pass repeats one until it has its reply.
+    pub inquiries: Vec<Inquiry>,
+    /// The services whose requests the routers must report for the next [`WATCH_PERIOD`].
+    pub watched: Vec<TrafficQuery>,
 }

@@ -60,15 +60,7 @@ pub(crate) fn is_same_template(one: &ServiceSpec, other: &ServiceSpec) -> bool {
 
 /// Returns whether tasks of the old spec must be replaced to run the new spec.
 pub(crate) fn needs_restart(old: &ServiceSpec, new: &ServiceSpec) -> bool {
-    let (before, after) = (&old.task, &new.task);
-    before.container != after.container
-        || before.reservation != after.reservation
-        || before.limits != after.limits
-        || before.generic != after.generic
-        || before.network != after.network
-        || !before.network_ids().eq(after.network_ids())
-        || before.force_update != after.force_update
-        || !old.host_ports().eq(new.host_ports())
+    old.task.force_update != new.task.force_update || old.template() != new.template()
 }
 
 #[cfg(test)]

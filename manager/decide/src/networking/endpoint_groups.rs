@@ -10,7 +10,7 @@ use std::num::NonZeroU16;
 use cluster_state::View;
 use cluster_types::{EndpointAffinity, EndpointGroups, EndpointMode, NodeId, Service, ServiceMode, ServiceSpec};
 
-use super::canary;
+use super::canary_share;
 
 /// The number of replicas up to which a service is not divided, and the size that its groups have at most on average.
 const GROUP_SIZE: u64 = 1_000;
@@ -48,7 +48,7 @@ pub(super) fn count(view: &View, service: &Service) -> Option<NonZeroU16> {
     let count = u16::try_from(wanted_count(&service.spec).min(limits.max_count)).unwrap_or(u16::MAX);
     // Nodes do not count the connections that arrive over IPv6.
     let is_unmeasured = limits.has_ipv6 && !service.spec.ports.is_empty();
-    NonZeroU16::new(count).filter(|_| count > 1 && !is_unmeasured && canary::share(view, service).is_none())
+    NonZeroU16::new(count).filter(|_| count > 1 && !is_unmeasured && canary_share::share(view, service).is_none())
 }
 
 /// Returns the group of a node.

@@ -60,7 +60,7 @@ fn is_alive(task: &Task) -> bool {
 
 /// Returns whether a task's service lists its members in views.
 fn lists_members(view: &View, task: &Task) -> bool {
-    view.service(task.service).is_some_and(|service| service.spec.compose().is_some())
+    view.service(task.service).is_some_and(|service| service.spec.compose().is_some() || service.spec.release_policy().is_some())
 }
 
 /// Returns whether the task's node must be attached to the task's networks.

@@ -1,18 +1,17 @@
-//! Releases: recording each change to a stack, deciding its result, undoing it if it fails, and the
-//! changes that start from an earlier release or from another stack.
+//! Releases: recording each change to a stack, planning the return from one that has failed, and the changes that
+//! start from an earlier release or from another stack. The judge decides their results.
 //!
-//! A release is recorded in the log entry that changes its services, and is undone in one entry too. All
-//! progress is in the replicated state, so any leader continues where the last one stopped.
+//! A release is recorded in the log entry that changes its services, and is undone in one entry too.
 
 mod compare;
 mod jobs;
-mod judge;
-mod progress;
+pub(crate) mod members;
 pub mod promotion;
+pub mod queue;
 mod record;
 pub mod rollback;
-mod sign_on;
-mod undo;
+pub(crate) mod sign_on;
+pub(crate) mod undo;
 pub mod variables;
 
 use cluster_state::View;
@@ -22,7 +21,7 @@ use super::stack::Plan;
 
 pub use self::compare::compare;
 pub use self::jobs::{check_no_job_is_stopped, check_no_migration_is_stopped, check_update_stops_no_migration, interrupted_job};
-pub use self::judge::{Decision, Review, Suspicion, review};
+pub(crate) use self::record::{decision, removal};
 pub use self::record::{id_of, of_deploy, record};
 
 /// The description of a release that is about to be recorded.

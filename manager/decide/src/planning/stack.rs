@@ -29,7 +29,7 @@ use cluster_types::{
 use crate::base::stack_objects::belongs_to;
 use crate::base::stale::needs_restart;
 use crate::networking::network;
-use crate::planning::preview::{FieldChange, changes};
+use crate::planning::fields::{FieldChange, changes};
 use crate::validate::{self, Problem};
 
 pub use self::baseline::Baseline;
@@ -83,8 +83,6 @@ pub struct StackService {
     /// The paths that its image declares with `VOLUME`, or `None` if the image could not be
     /// inspected.
     pub image_volumes: Option<Vec<String>>,
-    /// Whether the files have no update settings for the service.
-    pub has_default_update: bool,
     /// The services whose anonymous volumes this service mounts too, each with whether the mounts
     /// are read-only.
     pub volumes_from: BTreeMap<String, bool>,

@@ -5,9 +5,7 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{
-    ContainerSpec, DependencyCondition, JobRun, JobStatus, Revision, Service, ServiceSpec, Task, TaskState, Timestamp, Version,
-};
+use cluster_types::{DependencyCondition, JobRun, JobStatus, Revision, Service, ServiceSpec, Task, TaskState, Timestamp, Version};
 
 use crate::base::stale::needs_restart;
 
@@ -54,25 +52,20 @@ pub(crate) fn awaited_job<'v>(view: &'v View, service: &Service, spec: &'v Servi
 /// one. That one satisfies the dependency, although it does not do what the revision needs.
 pub(crate) fn reverted_job<'v>(view: &'v View, service: &Service, revision: &Revision) -> Option<&'v Service> {
     required_jobs(view, view.spec(service.id, revision.spec_version)?).find(|job| {
-        let container_of = |revision: &Revision| view.spec(job.id, revision.spec_version).map(|spec| &spec.task.container);
-        let container_at = |at: Timestamp| container_at(view, job, at);
-        let (needed, current) = (container_at(revision.at), Some(&job.spec.task.container));
-        let past = job.job.iter().flat_map(|status| &status.runs).map(|run| (run.iteration, run.started, run.outcome == JobRun::COMPLETED));
+        let template_of = |revision: &Revision| view.spec(job.id, revision.spec_version).map(|spec| spec.template().id());
+        // The job's revision from the same deploy has the same spec version.
+        let Some(deployed) = job.history.iter().rfind(|other| other.spec_version <= revision.spec_version) else { return false };
+        let (needed, current) = (template_of(deployed), Some(job.spec.template().id()));
+        let past = job.job.iter().flat_map(|status| &status.runs).map(|run| (run.template, run.outcome == JobRun::COMPLETED));
         // A job that was restored without a run has its last one outside its history.
-        let last = job.job.iter().filter(|it| it.is_restored).map(|it| (it.iteration, it.started, it.completed >= it.wanted));
-        let mut runs = past.chain(last).filter(|(iteration, started, _)| *iteration > 0 && container_at(*started) == needed).peekable();
+        let last = job.job.iter().filter(|it| it.is_restored).map(|it| (it.template, it.completed >= it.wanted));
+        let mut runs = past.chain(last).filter(|(template, _)| *template == needed).peekable();
         needed.is_some()
             && needed != current
-            && job.history.iter().any(|earlier| earlier.at < revision.at && container_of(earlier) == current)
+            && job.history.iter().any(|earlier| earlier.number < deployed.number && template_of(earlier) == current)
             && runs.peek().is_some()
-            && runs.all(|(.., is_complete)| !is_complete)
+            && runs.all(|(_, is_complete)| !is_complete)
     })
-}
-
-/// Returns the container that a job had at a time, if its history still tells.
-pub(crate) fn container_at<'v>(view: &'v View, job: &Service, at: Timestamp) -> Option<&'v ContainerSpec> {
-    let revision = job.history.iter().rfind(|revision| revision.at <= at)?;
-    view.spec(job.id, revision.spec_version).map(|spec| &spec.task.container)
 }
 
 /// Returns whether a version of an autoscaled Compose service starts although the last run of a job has not

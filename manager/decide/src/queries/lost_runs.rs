@@ -6,9 +6,8 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::standby::StandbySet;
-use cluster_types::{ContainerSpec, JobRun, Service, ServiceId, ServiceSpec, Timestamp};
+use cluster_types::{JobRun, Service, ServiceId, ServiceSpec, TemplateId, Timestamp};
 
-use super::job_order::container_at;
 use super::replacements::is_migration;
 use super::standbys::{active_sets, services_of};
 
@@ -18,21 +17,21 @@ pub(crate) fn migrations_of<'v>(view: &'v View, set: &StandbySet) -> Vec<&'v Arc
     users.into_iter().filter_map(|id| view.service(id)).filter(|job| is_migration(view, &job.spec)).collect()
 }
 
-/// Returns the containers of the runs of a job that the takeovers of a set have lost. A later run that has completed is
+/// Returns the templates of the runs of a job that the takeovers of a set have lost. A later run that has completed is
 /// taken to include them.
-pub(crate) fn lost_runs<'v>(view: &'v View, set: &StandbySet, job: &Service) -> Vec<Option<&'v ContainerSpec>> {
+pub(crate) fn lost_runs(set: &StandbySet, job: &Service) -> Vec<Option<TemplateId>> {
     let Some(status) = &job.job else { return Vec::new() };
-    let past = status.runs.iter().filter(|run| run.outcome == JobRun::COMPLETED).map(|run| (run.started, run.ended));
-    let last = status.ended.filter(|_| status.completed >= status.wanted).map(|ended| (status.started, ended));
-    let is_lost = |(_, ended): &(Timestamp, Timestamp)| set.losses.iter().any(|(from, to)| (from..=to).contains(&ended));
-    past.chain(last).rev().take_while(is_lost).map(|(started, _)| container_at(view, job, started)).collect()
+    let past = status.runs.iter().filter(|run| run.outcome == JobRun::COMPLETED).map(|run| (run.template, run.ended));
+    let last = status.ended.filter(|_| status.completed >= status.wanted).map(|ended| (status.template, ended));
+    let is_lost = |(_, ended): &(Option<TemplateId>, Timestamp)| set.losses.iter().any(|(from, to)| (from..=to).contains(&ended));
+    past.chain(last).rev().take_while(is_lost).map(|(template, _)| template).collect()
 }
 
 /// Returns whether the job of an earlier spec must run when that spec is restored, because its run was lost.
 pub(crate) fn is_lost(view: &View, earlier: &ServiceSpec) -> bool {
     let Some(job) = view.service_by_name(&earlier.name) else { return false };
     active_sets(view).any(|(_, set)| {
-        lost_runs(view, set, job).contains(&Some(&earlier.task.container)) && migrations_of(view, set).iter().any(|it| it.id == job.id)
+        lost_runs(set, job).contains(&Some(earlier.template().id())) && migrations_of(view, set).iter().any(|it| it.id == job.id)
     })
 }
 

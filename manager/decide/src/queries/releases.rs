@@ -5,7 +5,8 @@ use std::sync::Arc;
 
 use cluster_state::View;
 use cluster_types::release::{DEFAULT_KEPT_RELEASES, Preview, Release, ReleaseState, ReleaseStep};
-use cluster_types::{Change, FileKind, Named, NamedId, NamedKind, NamedStep, Object, ObjectKey, Service, stack_of};
+use cluster_types::verdict::Verdict;
+use cluster_types::{Change, FileKind, Named, NamedId, NamedKind, NamedStep, Object, ObjectKey, Service, Timestamp, stack_of};
 
 use crate::base::stack_objects::uses;
 
@@ -67,9 +68,25 @@ pub(crate) fn undoable<'v>(view: &'v View, stack: &str) -> Option<Stored<'v>> {
     latest(view, stack).filter(|(_, release)| release.result.state == ReleaseState::InProgress && release.may_undo)
 }
 
-/// Returns whether the undoing of a stack's release in progress would need a network, secret or config.
+/// Returns when the probation of a release ends, if one of its services is still on it.
+#[must_use]
+pub fn probation_end(view: &View, release: &Release) -> Option<Timestamp> {
+    let judgments = release.changed.keys().filter_map(|name| view.service_by_name(name)?.judgment.as_ref());
+    let ends = judgments.filter(|judgment| judgment.release == Some(release.number)).filter_map(|judgment| match judgment.verdict {
+        Verdict::Observing { until, .. } => Some(until),
+        Verdict::Waiting | Verdict::Proven | Verdict::Failed(_) => None,
+    });
+    ends.max()
+}
+
+/// Returns whether the undoing of a stack's release would need a network, secret or config. A release that has succeeded
+/// needs only its secrets during its probation, because an undoing creates the others again.
 pub(crate) fn is_needed_for_undo(view: &View, stack: &str, key: ObjectKey) -> bool {
-    undoable(view, stack).is_some_and(|(_, release)| release.specs().any(|spec| uses(spec, key)))
+    let needs = |release: &Release| release.specs().any(|spec| uses(spec, key));
+    let is_secret = matches!(key, ObjectKey::Named(id) if view.named(id).is_some_and(|it| it.content.kind() == FileKind::Secret.into()));
+    let is_on_probation = |release: &Release| is_secret && release.may_undo && probation_end(view, release).is_some();
+    undoable(view, stack).is_some_and(|(_, release)| needs(release))
+        || view.releases_of(stack).any(|(_, it)| is_on_probation(it) && needs(it))
 }
 
 /// Returns the changes that copy a config into the releases that refer to it. They must precede its removal.

@@ -10,7 +10,7 @@ use crate::base::stale::needs_restart;
 /// Returns a service's update, if that has a probation which no task has passed yet.
 pub(crate) fn update(service: &Service) -> Option<&UpdateStatus> {
     let update = service.update.as_ref().filter(|it| !it.proven && matches!(it.state, UpdateState::Updating | UpdateState::Paused))?;
-    service.spec.compose().filter(|options| options.has_probation).map(|_| update)
+    service.spec.release_policy().map(|_| update)
 }
 
 /// Returns whether a task belongs to such an update, which a newer spec may already have superseded.
@@ -18,6 +18,12 @@ pub(crate) fn includes(view: &View, service: &Service, task: &Task) -> bool {
     let Some(update) = update(service).filter(|update| task.spec_version > update.base) else { return false };
     let target = view.spec(service.id, update.target).unwrap_or(&service.spec);
     view.spec_of(task).is_none_or(|spec| !needs_restart(spec, target))
+}
+
+/// Returns whether requests wait for the first answer of such an update, even if no older task can take them. The
+/// router holds them meanwhile, so they are not lost if the update is undone.
+pub(crate) fn holds_requests(service: &Service) -> bool {
+    !service.spec.routes.is_empty() && update(service).is_some_and(|update| update.state == UpdateState::Updating && !update.has_answered)
 }
 
 /// Returns whether a task takes the traffic in place of the tasks of such an update.

@@ -32,6 +32,7 @@ use cluster_types::{Change, Named, NamedContent, NamedKind, Object, Timestamp, s
 use self::condition::Condition;
 
 pub use self::alerter::Alerter;
+pub use self::nodes::disk_pressures;
 pub use self::outbox::{Delivery, Outbox, record_channel_status};
 pub use self::readings::{LOG_MATCH_LIFETIME, NodeReading, Readings, ReplicaReading, StalledCommand};
 pub use self::snapshot::{inspected_tasks, snapshot};

@@ -1,5 +1,5 @@
 //! Service dependencies (`depends_on` in compose files), which must be satisfied before a task is
-//! scheduled. They are checked for every new task, except for the restarts of a Compose service and for
+//! scheduled. They are checked for every new task, except for the restarts of a Compose service after an exit, and for
 //! the replicas that autoscaling adds to an earlier version. Running tasks are not affected.
 
 use std::collections::BTreeSet;
@@ -32,7 +32,9 @@ pub(super) fn unmet(draft: &Draft<'_>, dependent: ServiceId, spec: &ServiceSpec)
             dependency.condition == DependencyCondition::Completed
                 && draft.service(dependent).is_some_and(|dependent| is_past_job(draft.view, &dependent, spec, &service))
         };
-        (!holds && !service.is_restored_job() && !is_past()).then(|| obstacle(waiting_reason(dependency)))
+        // As with Compose, nothing waits for a service that has no replicas.
+        let is_off = service.spec.mode.tasks() == Some(0) && service.spec.compose().is_some() && !service.spec.starts_on_request();
+        (!holds && !is_off && !service.is_restored_job() && !is_past()).then(|| obstacle(waiting_reason(dependency)))
     })
 }
 
@@ -50,7 +52,30 @@ pub(super) fn is_restart(draft: &Draft<'_>, spec: &ServiceSpec, task: &Task) -> 
         !has_completed(draft.view, job)
             && (is_in_first_attempt(draft.view, job) || !draft.service(task.service).is_some_and(|it| is_rolled_back(&it)))
     };
-    spec.compose().is_some() && started().any(|old| is_same(old)) && !(has_returned() && required_jobs(draft.view, spec).any(is_awaited))
+    spec.compose().is_some()
+        && !follows_reboot(draft, spec, task)
+        && started().any(|old| is_same(old))
+        && !(has_returned() && required_jobs(draft.view, spec).any(is_awaited))
+}
+
+/// Returns whether a task replaces one that has ended with its host, and a service that it depends on is not up again.
+/// That wait ends at the progress deadline, because a dependency that never returns must not keep the task down.
+fn follows_reboot(draft: &Draft<'_>, spec: &ServiceSpec, task: &Task) -> bool {
+    let earlier = draft.view.tasks_of_slot(task.service, task.slot).filter(|old| old.id != task.id && old.replica() == task.replica());
+    let has_rebooted = earlier.max_by_key(|old| old.meta.created).is_some_and(|old| old.status.cause() == Some(Cause::HostRestarted));
+    let is_up = |dependency: &Dependency| {
+        let Some(service) = draft.view.service_by_name(&dependency.service).filter(|it| it.spec.mode.tasks() != Some(0)) else {
+            return true;
+        };
+        let is_known = |task: &Task| task.status.state == TaskState::Complete || is_report_current(draft, task);
+        draft.tasks_of(service.id).iter().any(|task| has_reached(service, task, dependency.condition) && is_known(task))
+    };
+    let mut servers = spec.depends_on.iter().filter(|dependency| dependency.condition != DependencyCondition::Completed);
+    has_rebooted && reboot_deadline(spec, task) > draft.now && !servers.all(is_up)
+}
+
+fn reboot_deadline(spec: &ServiceSpec, task: &Task) -> Timestamp {
+    task.meta.created.plus(spec.update.progress_deadline)
 }
 
 /// Returns whether a pending task is blocked by a dependency, or was at the last scheduling
@@ -63,19 +88,22 @@ pub(super) fn is_blocking(draft: &Draft<'_>, task: &Task) -> bool {
 
 /// Returns whether a task satisfies a condition. One such task is enough for its whole service.
 fn satisfies(draft: &Draft<'_>, service: &Service, task: &Task, condition: DependencyCondition) -> bool {
-    let state = task.status.state;
     let is_outdated = || draft.spec_of(task).is_none_or(|spec| needs_restart(spec, &service.spec));
     match condition {
         // Compose replaces a dependency first, so its dependents must not start beside its old task.
         _ if service.spec.compose().is_some() && is_outdated() => false,
-        // A task with a health check is `Starting` until the check passes, which Compose does not
-        // wait for.
-        DependencyCondition::Started if state == TaskState::Starting => {
-            service.spec.compose().is_some() && task.status.container.as_ref().is_some_and(|container| container.pid.is_some())
-        }
-        DependencyCondition::Started => state == TaskState::Running || state == TaskState::Complete,
-        DependencyCondition::Healthy => task.status.is_serving(),
         DependencyCondition::Completed => is_completion(draft.view, service, task),
+        DependencyCondition::Started | DependencyCondition::Healthy => has_reached(service, task, condition),
+    }
+}
+
+/// Returns whether a task has started or is healthy, whichever the condition asks for.
+fn has_reached(service: &Service, task: &Task, condition: DependencyCondition) -> bool {
+    match task.status.state {
+        _ if condition == DependencyCondition::Healthy => task.status.is_serving(),
+        // A task with a health check is `Starting` until the check passes, which Compose does not wait for.
+        TaskState::Starting => service.spec.compose().is_some() && task.status.container.as_ref().is_some_and(|it| it.pid.is_some()),
+        state => state == TaskState::Running || state == TaskState::Complete,
     }
 }
 
@@ -93,7 +121,11 @@ fn doubted_until(draft: &Draft<'_>, task: &Task) -> Option<Timestamp> {
 pub(super) fn next_check(draft: &Draft<'_>, service: ServiceId) -> Option<Timestamp> {
     let service = draft.service(service)?;
     let dependencies = service.spec.dependencies().filter_map(|name| draft.view.service_by_name(name));
-    dependencies.flat_map(|other| draft.view.tasks_of_service(other.id)).filter_map(|task| doubted_until(draft, task)).min()
+    let doubts = dependencies.flat_map(|other| draft.view.tasks_of_service(other.id)).filter_map(|task| doubted_until(draft, task));
+    let tasks = draft.tasks_of(service.id);
+    let rebooted = tasks.iter().filter(|task| task.should_run() && task.status.state < TaskState::Assigned && task.failures > 0);
+    let deadlines = rebooted.filter(|task| follows_reboot(draft, &service.spec, task)).map(|task| reboot_deadline(&service.spec, task));
+    doubts.chain(deadlines).min()
 }
 
 fn missing_service_reason(Dependency { service, .. }: &Dependency) -> String {

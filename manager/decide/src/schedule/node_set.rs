@@ -18,6 +18,8 @@ use crate::base::merge_join::MergeJoin;
 #[derive(Debug, Clone)]
 pub struct NodeCapacity {
     pub(super) node: Arc<Node>,
+    /// Whether new containers would probably fail on the node.
+    pub(super) is_unfit: bool,
     /// The resources that no task has reserved.
     pub(super) free: Reservation,
     /// The resources that are set aside for standalone containers.
@@ -52,6 +54,7 @@ impl NodeSet {
         let mut fleet = Self::empty(draft.nodes().cloned());
         let mut loads = MergeJoin::new(draft.view.node_usage());
         for room in &mut fleet.rooms {
+            room.is_unfit |= draft.measurements.disks.contains_key(&room.node.id);
             room.standalone = room.node.description.standalone.reserved;
             let Some(load) = loads.get(&room.node.id) else { continue };
             room.tasks = load.tasks;
@@ -113,7 +116,15 @@ impl NodeSet {
 impl NodeCapacity {
     pub(super) fn empty(node: Arc<Node>) -> Self {
         let (free, standalone) = (node.description.capacity, Reservation::default());
-        Self { free, standalone, node, tasks: 0, ports: BTreeSet::new(), generic: InstancesInUse::default() }
+        Self {
+            is_unfit: node.network_fault().is_some(),
+            free,
+            standalone,
+            node,
+            tasks: 0,
+            ports: BTreeSet::new(),
+            generic: InstancesInUse::default(),
+        }
     }
 
     /// Returns the node's display name.

@@ -1,7 +1,7 @@
 //! Ranks the suitable nodes for a service's next task.
 //!
 //! Each criterion only breaks ties left by the earlier ones:
-//! 1. No network fault, then no recent failures of the service (if they are many, or a task could
+//! 1. No network fault or full disk, then no recent failures of the service (if they are many, or a task could
 //!    not start). Nothing else matters on a node where the task does not run.
 //! 2. The spread preferences, level by level ([`super::spread`]).
 //! 3. The affinities. Explicit requests outrank default spreading; otherwise three replicas with an
@@ -32,8 +32,8 @@ use super::service_stats::ServiceStats;
 
 /// Free shares are measured in thousandths.
 pub(super) const SHARE_SCALE: u32 = 1_000;
-/// The penalty of a node with a network fault. It outweighs any number of failed tasks.
-const NETWORK_FAULT_PENALTY: u32 = u32::MAX / 2;
+/// The penalty of a node on which no container would work. It outweighs any number of failed tasks.
+const UNFIT_PENALTY: u32 = u32::MAX / 2;
 
 /// A node's sort key, excluding spread preferences. Smaller is better.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
@@ -58,7 +58,7 @@ impl Rank {
             Ranking::Spread => (stats.staying(place), SHARE_SCALE - free_share(demand, room, leaving), room.tasks.saturating_sub(leaving)),
             Ranking::Binpack => (0, free_share(demand, room, 0), u32::MAX - room.tasks),
         };
-        let fault = if room.node.network_fault().is_some() { NETWORK_FAULT_PENALTY } else { 0 };
+        let fault = if room.is_unfit { UNFIT_PENALTY } else { 0 };
         let (malus, desired) = (stats.penalty(place).saturating_add(fault), -stats.affinity(place));
         Self { malus, desired, own, share, tasks, lacks_image: stats.lacks_image(place), index }
     }

@@ -3,12 +3,13 @@
 
 use std::sync::Arc;
 
-use cluster_types::Task;
+use cluster_types::{Service, ServiceSpec, Task};
 
 use super::dependency;
 use super::filters::TaskRequirements;
 use super::node_set::NodeSet;
 use super::service_stats::ServiceStats;
+use crate::base::constraint;
 use crate::base::draft::Draft;
 
 /// A pending task and the running task that it replaces.
@@ -37,4 +38,17 @@ pub(crate) fn fits_instead<'a>(draft: &Draft<'_>, tasks: &[Arc<Task>], mut pairs
         place.is_some_and(|place| demand(new).first_failure(&fleet.rooms[place], count(place)).is_none())
     });
     pairs
+}
+
+/// Returns whether any node has room for a task with another spec beside the tasks of a service.
+pub(crate) fn fits_beside(draft: &Draft<'_>, service: &Service, spec: &ServiceSpec) -> bool {
+    let (mut fleet, demand) = (NodeSet::of(draft), TaskRequirements::of(spec));
+    fleet.load_usage(draft, &demand);
+    let stats = ServiceStats::of(&fleet, &draft.tasks_of(service.id), service.spec_version, draft.now);
+    fleet.rooms.iter().zip(stats.tasks).any(|(room, count)| demand.first_failure(room, count).is_none())
+}
+
+/// Returns the number of nodes that the placement of a spec admits.
+pub(crate) fn eligible_nodes(draft: &Draft<'_>, spec: &ServiceSpec) -> usize {
+    draft.nodes().filter(|node| node.is_schedulable() && constraint::is_eligible(node, &spec.task.placement)).count()
 }

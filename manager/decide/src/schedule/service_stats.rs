@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
-use cluster_types::{Task, TaskState, Timestamp, Version};
+use cluster_types::{Cause, Task, TaskState, Timestamp, Version};
 
 use super::affinity::Affinities;
 use super::node_set::NodeSet;
@@ -61,7 +61,8 @@ impl ServiceStats {
                     stats.leaving[node] += u32::from(newest.is_some_and(|newest| newest.id != task.id));
                 } else if is_recent_failure(task, version, now) {
                     stats.failures[node] += 1;
-                    stats.rejects[node] |= task.status.state == TaskState::Rejected;
+                    let is_hosts_fault = task.status.cause().is_some_and(|cause| matches!(cause, Cause::DiskFull | Cause::Fenced));
+                    stats.rejects[node] |= task.status.state == TaskState::Rejected || is_hosts_fault || !task.has_started();
                 }
             }
         }

@@ -246,7 +246,9 @@ impl TaskVolumes<'_> {
         let is_own = !volume.each_node || self.task.node == volume.node;
         let node = volume.node.filter(|node| is_own && self.draft.node(*node).is_some_and(|node| node.is_schedulable()))?;
         let is_same_slot = |other: &Task| (other.service, other.slot) == (self.task.service, self.task.slot);
-        let excludes = |other: &Arc<Task>| other.id != self.task.id && (is_same_slot(other) || !other.should_run());
+        let is_shared = crate::queries::sharing::shares_data(self.draft.view, self.spec);
+        let is_peer = |other: &Task| other.id == self.task.id || is_shared && other.service == self.task.service;
+        let excludes = |other: &Arc<Task>| !is_peer(other) && (is_same_slot(other) || !other.should_run());
         let writes = |other: &Arc<Task>| other.volumes.contains(&id) && excludes(other) && stop_timeout::may_run(self.draft, other);
         self.draft.tasks_on(node).into_iter().find(writes)
     }

@@ -12,7 +12,9 @@ pub(crate) mod policy;
 
 use std::sync::Arc;
 
-use cluster_types::{Change, DesiredState, ObjectKey, RestartCondition, Service, ServiceMode, Task, TaskStep, Timestamp, bug};
+use cluster_types::{
+    Cause, Change, DesiredState, ONE_OFF_LABEL, ObjectKey, RestartCondition, Service, ServiceMode, Task, TaskStep, Timestamp, bug,
+};
 
 use crate::base::constraint;
 use crate::base::draft::{Draft, NewTask};
@@ -76,8 +78,11 @@ fn restart_slot(draft: &mut Draft<'_>, service: &Service, slot: Slot<'_>, room: 
 /// denied restart stays denied.
 fn is_allowed(draft: &Draft<'_>, service: &Service, slot: Slot<'_>, ended: &Task) -> bool {
     let policy = &service.spec.task.restart;
-    policy::should_restart(condition(service), ended.status.state)
-        && (policy.max_attempts == 0 || attempts(service, slot, ended) < policy.max_attempts)
+    // A command that its host could not start has not been attempted.
+    let was_prevented =
+        !ended.has_started() && ended.status.cause() == Some(Cause::DiskFull) && !service.spec.labels.contains_key(ONE_OFF_LABEL);
+    let has_attempts = || policy.max_attempts == 0 || attempts(service, slot, ended) < policy.max_attempts;
+    (was_prevented || policy::should_restart(condition(service), ended.status.state) && has_attempts())
         && SlotKey::of(ended).node.is_none_or(|node| {
             let placement = &service.spec.task.placement;
             draft.node(node).is_some_and(|node| node.is_schedulable() && constraint::is_eligible(node, placement))

@@ -1,10 +1,10 @@
 //! Rolling updates: replaces outdated tasks a few slots at a time, monitors the new tasks, and
-//! pauses, continues or rolls back if too many fail.
+//! stops with a fault if too many fail. The judge then pauses the update or returns to an earlier spec.
 //!
 //! All progress is in the replicated state, so any leader can continue an update: tasks record
 //! their spec and life cycle timestamps, and the service holds the status. Each step of a pass has
 //! its own module. [`status`] determines the status to continue from, [`slot_states`] classifies
-//! the slots, [`verdict`] counts and evaluates failures, [`advance`] starts the next batch or
+//! the slots, [`failures`] counts the failures, [`advance`] starts the next batch or
 //! completes the update, and [`replace`] updates one slot.
 //!
 //! Failure counts are exact despite leader changes and reaping. A failure is counted if the log
@@ -26,20 +26,18 @@
 
 mod advance;
 mod bridge;
-mod explain;
+pub(crate) mod failures;
 mod overlap;
 pub(crate) mod probation;
 mod replace;
 mod slot_states;
 mod status;
-mod verdict;
 
-use cluster_types::{Author, ObjectKey, Service, ServiceId, UpdateConfig, UpdateStatus, Version};
+use cluster_types::{ObjectKey, Service, ServiceId, UpdateConfig, UpdateState, UpdateStatus};
 
 use self::probation::Proof;
 use self::slot_states::UpdateSlotStates;
 use self::status::CurrentStatus;
-use self::verdict::RolloutVerdict;
 use crate::base::draft::Draft;
 use crate::base::stale::Staleness;
 use crate::queries::unproven;
@@ -72,7 +70,8 @@ fn reconcile(draft: &mut Draft<'_>, service: &Service) {
     let config = config(service, &status);
     let mut staleness = Staleness::new(service);
     let proof = Proof::of(draft, service, &mut staleness, &slots, config.monitor);
-    let mut survey = UpdateSlotStates::new(&status, config, proof, overlap::applies(draft, service, config, &status));
+    let overlaps = overlap::applies(draft, service, config);
+    let mut survey = UpdateSlotStates::new(service, (&status, kind), config, proof, overlaps);
     for slot in slots.iter() {
         if replace::release_held(draft, service, slot) {
             survey.progressed = draft.now;
@@ -91,26 +90,29 @@ fn reconcile(draft: &mut Draft<'_>, service: &Service) {
         let superseded = service.update.as_ref().filter(|_| service.holds_canaries());
         status.places = survey.remaining_slots().max(superseded.map_or(0, |update| update.places));
     }
-    match verdict::evaluate(draft, service, config, &mut status, &mut survey) {
-        RolloutVerdict::RollBack { to, why } => roll_back(draft, service, to, why),
-        RolloutVerdict::Stop => {
-            status.proven |= survey.end_probations(draft, parallelism(config));
-            store(draft, service, status);
-            replace::cancel_probations(draft, &survey.stale);
-            replace::cancel_held(draft, &slots);
-        }
-        RolloutVerdict::Continue => {
-            status.proven |= survey.end_probations(draft, usize::MAX);
-            let batch = advance::batch(draft, service, config, &mut status, &survey);
-            store(draft, service, status.clone());
-            // Tasks are created after the status is written. If only part of the plan is applied,
-            // there are then no tasks of an update that was never recorded.
-            let (now, later) = survey.stale.split_at(batch);
-            now.iter().for_each(|place| replace::replace(draft, service, config, place));
-            replace::cancel_probations(draft, later);
-            replace::hand_over(draft, service, &status, &mut staleness, &slots);
-        }
+    status.has_answered |= survey.has_answered;
+    if !status.state.is_running() && status.state != UpdateState::Canary {
+        status.proven |= survey.end_probations(draft, parallelism(config));
+        store(draft, service, status);
+        replace::cancel_probations(draft, &survey.stale);
+        return replace::cancel_held(draft, &slots);
     }
+    if status.fault.is_none() {
+        failures::evaluate(draft, service, config, &mut status, &mut survey);
+    }
+    if status.fault.is_some() {
+        // No old task stops before the judge has decided, because a return needs them.
+        return store(draft, service, status);
+    }
+    status.proven |= survey.end_probations(draft, usize::MAX);
+    let batch = advance::batch(draft, service, config, &mut status, &survey);
+    store(draft, service, status.clone());
+    // Tasks are created after the status is written. If only part of the plan is applied,
+    // there are then no tasks of an update that was never recorded.
+    let (now, later) = survey.stale.split_at(batch);
+    now.iter().for_each(|place| replace::replace(draft, service, config, place));
+    replace::cancel_probations(draft, later);
+    replace::hand_over(draft, service, &status, &mut staleness, &slots);
 }
 
 /// Returns the configuration that applies to the update.
@@ -131,13 +133,6 @@ fn store(draft: &mut Draft<'_>, service: &Service, status: UpdateStatus) {
     if *before != status {
         draft.update(service.id, status);
     }
-}
-
-fn roll_back(draft: &mut Draft<'_>, service: &Service, to: Version, why: String) {
-    note(draft, service.id, format!("rolling back the update: {why}"));
-    let author = Author { by: Author::ROLLOUT.to_owned(), message: why };
-    stop_unproven(draft, service);
-    draft.roll_back(service, to, author);
 }
 
 fn stop_unproven(draft: &mut Draft<'_>, service: &Service) {

@@ -1,30 +1,16 @@
-//! Recognizes the mounts that store data, and the services that are databases.
+//! Recognizes the services that are databases.
 
 use std::collections::BTreeMap;
-use std::path::Path;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::host_use::is_system_path;
-use cluster_types::{ImageRef, Mount, MountKind, ServiceSpec, stack_of};
+use cluster_types::{ImageRef, Mount, ServiceSpec, stack_of};
 
 use super::images::tags;
+pub(crate) use crate::queries::sharing::{is_engine_directory, stores_data};
 
-/// The directories in which the images of PostgreSQL, MySQL, MariaDB and MongoDB keep their data.
-const ENGINE_DIRECTORIES: [&str; 7] =
-    ["/var/lib/postgresql", "/var/lib/mysql", "/data/db", "/bitnami/postgresql", "/bitnami/mysql", "/bitnami/mariadb", "/bitnami/mongodb"];
 /// The ports on which web servers and frameworks listen by default.
 const WEB_PORTS: [u16; 5] = [80, 443, 3000, 8000, 8080];
-
-/// Returns whether a container can leave data in a mount that its successor finds.
-pub(crate) fn stores_data(mount: &Mount) -> bool {
-    match &mount.kind {
-        _ if mount.read_only => false,
-        MountKind::Volume(volume) => !volume.name.is_empty() && !volume.is_copy(),
-        MountKind::Bind { source } => !is_system_path(source),
-        MountKind::Tmpfs { .. } => false,
-    }
-}
 
 /// Returns whether a service looks like a database, whose earlier version may be unable to read the data of a later
 /// one. It stores data, and neither has a route nor shares its image with a service that has one. If a deploy has
@@ -51,11 +37,6 @@ pub(crate) fn is_deployed_database(view: &View, spec: &ServiceSpec) -> bool {
 /// Returns whether a mount is known to hold a database's files, by the service's label or by its place in the container.
 pub(crate) fn is_engine_data(spec: &ServiceSpec, mount: &Mount) -> bool {
     stores_data(mount) && spec.declared_database().ok().flatten().unwrap_or_else(|| is_engine_directory(mount))
-}
-
-/// Returns whether a mount is at the place where a database server keeps its files.
-pub(crate) fn is_engine_directory(mount: &Mount) -> bool {
-    ENGINE_DIRECTORIES.iter().any(|directory| Path::new(&mount.target).starts_with(directory))
 }
 
 /// Returns whether a second instance of a service would damage its data. Unlike [`is_database`], this leaves out web

@@ -172,7 +172,7 @@ fn compose_options_are_readable() {
     let bytes = std::fs::read(cluster_golden::golden_paths("compose-options").remove(0)).unwrap();
     let options: cluster_types::ComposeOptions = codec::read(&bytes).unwrap();
     assert_eq!((options.container_name(2).as_str(), options.links["database"].as_str()), ("shop-web-2", "shop-db"));
-    assert!(options.has_probation && options.traffic_ports.contains(&8000) && options.mounts["/data"].creates_source);
+    assert!(options.traffic_ports.contains(&8000) && options.mounts["/data"].creates_source);
 }
 
 #[test]
@@ -291,13 +291,18 @@ fn releases_previews_and_limited_tokens_keep_their_stored_encoding() {
     let (names, id) = (std::collections::BTreeSet::from(["web".to_owned()]), NamedId::from_bits(1));
     let spec = std::sync::Arc::new(ServiceSpec { name: "web".into(), ..Default::default() });
     let (service, reason, notes) = ("web".into(), "it exits".into(), vec!["A job has run.".into()]);
-    let result = ReleaseResult { state: ReleaseState::Undone, service, reason, notes, returned: (names.clone(), Version(8)) };
+    let result =
+        ReleaseResult { state: ReleaseState::Undone, service, reason, notes, returned: (names.clone(), Version(8)), ..Default::default() };
     let release = Release {
         stack: "shop".into(),
         number: 2,
         origin: Origin::Promotion("staging".into(), 5),
         commit: "abc".into(),
-        traits: Traits { own_updates: names.clone(), background: names.clone(), public_variables: names.clone(), ..Default::default() },
+        traits: Traits {
+            lifecycles: [("web".into(), cluster_types::Lifecycle::Background)].into(),
+            public_variables: names.clone(),
+            ..Default::default()
+        },
         may_undo: true,
         interrupted: names.clone(),
         completed: names.clone(),
@@ -307,6 +312,7 @@ fn releases_previews_and_limited_tokens_keep_their_stored_encoding() {
         configs: vec![KeptConfig { object: id, number: 1, is_template: false, data: b"text".to_vec().into() }],
         result: result.clone(),
         decided: Version(9),
+        newest_deploy: None,
     };
     let preview = Preview { project: "shop".into(), expires: Timestamp(3), is_closing: true };
     let (decide, record) = (ReleaseStep::Decide { decided: Version(7), result }, ReleaseStep::Record { previous: Some((id, names)) });
@@ -314,7 +320,7 @@ fn releases_previews_and_limited_tokens_keep_their_stored_encoding() {
         vec![NamedContent::Release(Box::new(release)), NamedContent::Preview(preview)],
         vec![ReleaseStep::Begin, record, decide, ReleaseStep::Keep(id)],
         vec![Origin::Deploy, Origin::Rollback(1), Origin::Variables(vec!["KEY".into()])],
-        ServiceStep::Restored { is_undo: true, runs: false },
+        ServiceStep::Restored { is_undo: true, runs: false, revision: None },
         TokenLimits { stacks: vec!["pr-*".into()], domains: vec!["*.test".into()], images: vec!["postgres".into()], previews_only: false },
     );
     let mut bytes = Vec::new();

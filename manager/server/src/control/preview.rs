@@ -4,7 +4,8 @@
 use std::collections::BTreeSet;
 
 use cluster_api::{ApiError, pb};
-use cluster_decide::planning::preview::{FieldChange, Preview, ProposedChange};
+use cluster_decide::planning::fields::FieldChange;
+use cluster_decide::predictions::preview::{Preview, ProposedChange};
 use cluster_state::View;
 use cluster_types::NodeId;
 

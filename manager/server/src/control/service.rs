@@ -12,8 +12,7 @@ use cluster_decide::planning::moved_variables::with_placeholders;
 use cluster_decide::planning::release::{check_update_stops_no_migration, rollback};
 use cluster_decide::planning::{revision, second_writers, temporary_stack};
 use cluster_decide::queries::adopted_hosts;
-use cluster_decide::queries::unproven;
-use cluster_decide::services::{autoscale, counts};
+use cluster_decide::services::counts;
 use cluster_decide::storage::volume::rollbacks::removal_warnings;
 use cluster_decide::validate::{self, Problem};
 use cluster_state::View;
@@ -104,12 +103,9 @@ pub(super) async fn roll_back(
         check_no_release_waits(&view, service)?;
         check_no_job_blocks(&view, service, to)?;
         let author = by.author(request.message)?;
-        let changes = match spec_with_moved_variables(&view, service, to) {
-            Some(spec) => return_to_spec(service, spec, author)?,
-            None => vec![Change::Service(id, ServiceStep::RollBack { from: wake_for(core, &view, service, to).await?, to, author })],
-        };
+        let changes = rollback::plan_service(&view, service, to, &author, key.request().bits()).map_err(refused)?;
         let warnings = view.spec(id, to).map(|spec| removal_warnings(&view, Some(service), spec)).unwrap_or_default();
-        let view = core.propose(key, [changes, unproven::stop_tasks(&view, service)].concat()).await?;
+        let view = core.propose(key, changes).await?;
         return Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings });
     }
     Ok(pb::RollBackServiceResponse { service: Some(current_message(&view, id)?), warnings: Vec::new() })
@@ -118,33 +114,6 @@ pub(super) async fn roll_back(
 /// Checks that another spec for a service puts no data at risk.
 fn check_replacement(view: &View, service: &Arc<Service>, spec: &ServiceSpec) -> Result<(), ApiError> {
     second_writers::check_service(view, spec).and_then(|()| check_update_stops_no_migration(view, service, spec)).map_err(refused)
-}
-
-/// Returns the spec for a rollback to a revision that has the values of secret variables in clear.
-fn spec_with_moved_variables(view: &View, service: &Service, to: Version) -> Option<ServiceSpec> {
-    let earlier = view.spec(service.id, to)?;
-    Some(with_placeholders(view, earlier)).filter(|spec| *spec != **earlier).map(|spec| ServiceSpec { mode: service.spec.mode, ..spec })
-}
-
-/// Returns the changes of a rollback to a spec that is not in the service's history.
-fn return_to_spec(service: &Service, spec: ServiceSpec, author: Author) -> Result<Vec<Change>, ApiError> {
-    if spec == *service.spec {
-        let name = &spec.name;
-        let what = format!("that revision of `{name}` differs only in that it has the values of secret variables in clear");
-        return Err(ApiError::precondition(what).hint(format!("choose another one with --to; see: cluster service history {name}")));
-    }
-    let object = Object::Service(Arc::new(Service::new(service.id, spec, author)));
-    let mark = ServiceStep::Restored { is_undo: true, runs: true };
-    Ok(vec![Change::Update { object, expect: service.meta.version }, Change::Service(service.id, mark)])
-}
-
-/// Gives a sleeping service a replica, so that a rollback to other containers shows whether they work. Returns
-/// the service's spec version after that.
-async fn wake_for(core: &Core, view: &View, service: &Service, to: Version) -> Result<Version, ApiError> {
-    let is_untried = view.spec(service.id, to).is_some_and(|spec| spec.task != service.spec.task);
-    let Some(wake) = autoscale::wake(view, &service.spec.name).filter(|_| is_untried) else { return Ok(service.spec_version) };
-    let view = core.propose(IdempotencyKey::random(), vec![wake]).await?;
-    Ok(view.service(service.id).map_or(service.spec_version, |woken| woken.spec_version))
 }
 
 fn check_no_job_blocks(view: &View, service: &Service, to: Version) -> Result<(), ApiError> {

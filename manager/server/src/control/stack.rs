@@ -11,6 +11,7 @@ use cluster_api::status::{ApiError, ApiErrorKind, code};
 use cluster_api::{FieldError, pb};
 use cluster_decide::base::stack_objects::belongs_to;
 use cluster_decide::planning::influence::Target;
+use cluster_decide::planning::release::queue;
 use cluster_decide::planning::stack::{self, Baseline, StackService, StackSpec};
 use cluster_decide::planning::{release, second_writers};
 use cluster_decide::storage::images;
@@ -53,6 +54,7 @@ pub(super) async fn deploy(
     let (author, options) = (by.author(request.message.clone())?, Options::parse(&view, &request)?);
     let seen = Baseline { index: Version(request.seen), revisions: request.seen_revisions.clone().into_iter().collect() };
     let decide = |view: &View, desired: &StackSpec| {
+        check_turn(view, name, request.ticket)?;
         check_unchanged(view, name, &seen)?;
         authorize(by, view, desired)?;
         options.check_name(view, desired)?;
@@ -78,9 +80,21 @@ pub(super) async fn deploy(
     warnings.extend(standby::requests::plan(control, &view, &Vec::from_iter(desired.services.iter().map(|it| &it.spec))).await?);
     let decide = |view: &View| protect_data(view, &request, decide(view, &desired)?);
     let mut outcome = if request.plan_only { decide(&view)? } else { apply(core, key, name, decide).await? };
+    if let Some(change) = queue::join(&view, name).filter(|_| request.enqueue && request.ticket == 0 && outcome.awaited_job.is_some()) {
+        outcome.ticket = queue::newest(&*core.propose(IdempotencyKey::random(), vec![change]).await?, name).unwrap_or_default().0;
+    }
     outcome.steps.splice(0..0, written.iter().map(step_message));
     outcome.warnings.extend(warnings);
     Ok(outcome.without_secrets(&view, name).into_response(baseline))
+}
+
+/// Refuses a deploy that has waited for a job, once a newer one has arrived.
+fn check_turn(view: &View, name: &str, ticket: u64) -> Result<(), ApiError> {
+    if ticket == 0 {
+        return Ok(());
+    }
+    let replaced = |refusal: release::Refusal| ApiError::new(ApiErrorKind::Conflict, code::CHANGED, refusal.what).hint(refusal.hint);
+    queue::check_turn(view, name, Version(ticket)).map_err(replaced)
 }
 
 /// Refuses a complete plan that puts data at risk. A running job only delays the deploy, so a plan names it instead.
@@ -216,19 +230,13 @@ fn parse_request(view: &View, request: &pb::DeployStackRequest) -> Result<StackS
         let mut spec = service::parse_spec(view, wanted.spec.clone())?;
         spec.labels.extend(labels.clone());
         let networks = wanted.networks.iter().cloned().map(NamedAttachment::try_from).collect::<Result<_, _>>()?;
-        let (has_default_update, volumes_from) = (wanted.default_update, wanted.volumes_from.clone().into_iter().collect());
+        if wanted.default_update && !spec.mode.is_job() {
+            spec.settings.release = None;
+            spec.release_policy_mut();
+        }
+        let volumes_from = wanted.volumes_from.clone().into_iter().collect();
         let (keeps_scale, has_build, is_background) = (wanted.keep_scale, wanted.has_build, wanted.is_background);
-        Ok(StackService {
-            spec,
-            networks,
-            keeps_scale,
-            forces_scale: false,
-            image_volumes: None,
-            has_default_update,
-            volumes_from,
-            has_build,
-            is_background,
-        })
+        Ok(StackService { spec, networks, keeps_scale, forces_scale: false, image_volumes: None, volumes_from, has_build, is_background })
     };
     let services = request.services.iter().map(service).collect::<Result<_, _>>().or_else(|first| {
         super::versioned_file::check_all_exist(view, request.services.iter().filter_map(|service| service.spec.as_ref())).and(Err(first))

@@ -3,7 +3,6 @@
 mod adoptions;
 mod previews;
 mod releases;
-mod results;
 mod variables;
 
 use cluster_api::pb;
@@ -61,11 +60,8 @@ impl Stacks for ControlService {
 }
 
 impl ControlService {
-    /// Decides the results of releases and removes expired previews, until the future is dropped. Runs on the leader.
-    pub(crate) async fn run_releases(&self) {
-        tokio::select! {
-            () = results::run(&self.core) => {}
-            () = previews::run_expiry(self) => {}
-        }
+    /// Removes expired previews, until the future is dropped. Runs on the leader.
+    pub(crate) async fn run_preview_expiry(&self) {
+        previews::run_expiry(self).await;
     }
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_api::{ApiError, FieldError, pb};
-use cluster_decide::planning::what_if::{Layout, Prediction, Scenario, predict};
+use cluster_decide::predictions::what_if::{Layout, Prediction, Scenario, predict};
 use cluster_state::View;
 use cluster_types::{Node, NodeId};
 use tokio::sync::Semaphore;

@@ -60,8 +60,16 @@ impl Core {
     /// # Errors
     /// Returns the reason why the entry could not be committed.
     pub(crate) async fn propose_each(&self, changes: Vec<Change>) -> Result<Vec<Result<(), Rejection>>, ProposeError> {
-        let request = RequestId::from_bits(rand::random());
-        let entry = Entry { request, at: self.clock.now(), mode: EntryMode::Each, changes };
+        self.propose_as_leader(EntryMode::Each, changes).await
+    }
+
+    /// Like [`Self::propose_each`], but the changes take effect together or not at all.
+    pub(crate) async fn propose_atomically(&self, changes: Vec<Change>) -> Result<Vec<Result<(), Rejection>>, ProposeError> {
+        self.propose_as_leader(EntryMode::Atomic, changes).await
+    }
+
+    async fn propose_as_leader(&self, mode: EntryMode, changes: Vec<Change>) -> Result<Vec<Result<(), Rejection>>, ProposeError> {
+        let entry = Entry { request: RequestId::from_bits(rand::random()), at: self.clock.now(), mode, changes };
         self.raft.propose(&entry).await.map(|committed| committed.outcomes)
     }
 

@@ -17,6 +17,7 @@ use cluster_types::{Change, Timestamp};
 use futures::FutureExt as _;
 use tokio::time::Instant;
 
+use super::evidence::EvidenceCollector;
 use super::grace::GraceTransition;
 use super::memory::MemoryMonitor;
 use super::overload::OverloadDetector;
@@ -43,6 +44,7 @@ pub(super) struct NodeSignals {
     pub(super) grace: GraceTransition,
     pub(super) overload: Arc<OverloadDetector>,
     pub(super) memory: Arc<MemoryMonitor>,
+    pub(super) evidence: Arc<EvidenceCollector>,
     /// How long agents may need to find this leader.
     pub(super) search: Duration,
 }
@@ -59,8 +61,11 @@ pub(super) async fn run(core: &Core, signs: &NodeSignals) {
         dirty = next.carry;
         if let Some(sleep) = next.sleep {
             tokio::time::sleep(begun.elapsed().min(MAX_PASS_DELAY)).await;
-            if !wait_for_update(&mut feed, &mut dirty, sleep).await {
-                return;
+            tokio::select! {
+                is_open = wait_for_update(&mut feed, &mut dirty, sleep) => if !is_open {
+                    return;
+                },
+                () = signs.evidence.news() => {}
             }
         }
     }
@@ -75,7 +80,8 @@ struct StepOutcome {
 
 /// Runs one pass and proposes its plan. Returns `None` if the pass failed.
 async fn step(core: &Core, signs: &NodeSignals, dirty: Dirty) -> Option<StepOutcome> {
-    let plan = pass(core, signs, dirty).await?;
+    let mut plan = pass(core, signs, dirty).await?;
+    signs.evidence.request(&mut plan);
     if plan.wants_memory {
         signs.memory.request();
     }
@@ -87,11 +93,11 @@ async fn step(core: &Core, signs: &NodeSignals, dirty: Dirty) -> Option<StepOutc
     for object in cut.oversized_keys() {
         tracing::error!(about = %object, "skipping a planned change that is too large for the log");
     }
-    if cut.entries.is_empty() {
+    if cut.entries.is_empty() && plan.transactions.is_empty() {
         let sleep = plan.wake_at.map_or(MAX_IDLE_INTERVAL, |at| at.since(core.clock.now())).min(MAX_IDLE_INTERVAL);
         return Some(StepOutcome { carry: plan.carry, sleep: Some(sleep) });
     }
-    if propose(core, cut.entries).await {
+    if propose(core, cut.entries).await && transact(core, plan.transactions).await {
         return Some(StepOutcome { carry: plan.carry, sleep: None });
     }
     wait_for_pending_proposals(core).await;
@@ -141,10 +147,12 @@ fn mark_dirty(message: Option<StateUpdate>, dirty: &mut Dirty) -> bool {
 
 /// Runs one pass on a blocking thread, because it can take milliseconds and must not delay
 /// heartbeats.
-fn pass(core: &Core, signs: &NodeSignals, dirty: Dirty) -> impl Future<Output = Option<Plan>> + use<> {
+fn pass(core: &Core, signs: &NodeSignals, mut dirty: Dirty) -> impl Future<Output = Option<Plan>> + use<> {
+    let evidence = signs.evidence.for_pass(&mut dirty);
     let view = core.raft.view();
     let now = core.clock.now();
-    let presence = presence(core, &view, signs, now);
+    let mut presence = presence(core, &view, signs, now);
+    presence.measurements.evidence = Some(evidence);
     let seed = rand::random();
     let passing = cluster_async::spawn_blocking(move || cluster_decide::pass(&view, now, seed, &dirty, &presence));
     async move { passing.await.inspect_err(|error| tracing::error!(%error, "a pass failed")).ok() }
@@ -163,7 +171,8 @@ fn presence(core: &Core, view: &View, signs: &NodeSignals, now: Timestamp) -> li
             sessions.entry(node.id).or_insert(found);
         }
     }
-    let measurements = Measurements { since: leader_since, heard, memory: Some(signs.memory.recent()) };
+    let disks = Arc::clone(&core.readings().disk_pressures);
+    let measurements = Measurements { since: leader_since, heard, memory: Some(signs.memory.recent()), evidence: None, disks };
     let mut presence = liveness::Presence { leader_since, sessions, grace, measurements };
     signs.overload.extend_presence(view, &mut presence);
     presence
@@ -186,4 +195,20 @@ async fn propose(core: &Core, entries: Vec<Vec<Change>>) -> bool {
             false
         }
     }
+}
+
+/// Proposes the transactions of a plan, and returns whether they were committed. One that is rejected is planned
+/// again after a delay, because nothing else may have changed.
+async fn transact(core: &Core, transactions: Vec<Vec<Change>>) -> bool {
+    let proposals = transactions.into_iter().map(|changes| core.propose_atomically(changes));
+    let Ok(outcomes) =
+        futures::future::try_join_all(proposals).await.inspect_err(|error| tracing::warn!(%error, "failed to propose a plan"))
+    else {
+        return false;
+    };
+    if let Some(rejection) = outcomes.into_iter().flatten().find_map(Result::err) {
+        tracing::debug!(%rejection, "a decision about a release conflicted with a newer state");
+        tokio::time::sleep(RETRY_INTERVAL).await;
+    }
+    true
 }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_api::pb;
-use cluster_decide::reports::alerts::{NodeReading, Readings, ReplicaReading};
+use cluster_decide::reports::alerts::{NodeReading, Readings, ReplicaReading, disk_pressures};
 use cluster_history::{Frame, SAMPLE_INTERVAL_MS, Sampler};
 use cluster_types::Timestamp;
 
@@ -48,6 +48,8 @@ async fn take_sample(core: &Arc<Core>, sampler: &mut Sampler) -> Frame {
     let (hosts, routers) = collect(core).await;
     let frame = sampler.sample(now, &hosts, &routers);
     update_readings(&mut core.readings(), now, &hosts, &frame);
+    let pressures = disk_pressures(&core.raft.view(), &core.readings());
+    core.readings().disk_pressures = Arc::new(pressures);
     activity::record(core, &hosts);
     core.readings().ejections = ejections(&routers);
     frame

@@ -12,7 +12,7 @@ fn scale(replicas: u64, request_id: &str) -> pb::ScaleServiceRequest {
 }
 
 async fn rollout(bed: &TestBed) -> pb::RolloutReport {
-    let request = pb::GetRolloutRequest { reference: "web".into(), scope: None };
+    let request = pb::GetRolloutRequest { reference: "web".into(), ..Default::default() };
     bed.control.clone().get_rollout(request).await.unwrap().into_inner().report.unwrap()
 }
 

@@ -63,6 +63,9 @@ impl ConcurrencyLimits {
     }
 }
 
+/// The C library's description of `ENOSPC`. It is all that remains of an error from the shim.
+const NO_SPACE: &str = "No space left on device";
+
 /// The result of a job.
 pub(super) struct JobResult {
     pub(super) task: TaskId,
@@ -70,6 +73,8 @@ pub(super) struct JobResult {
     pub(super) observed: Result<ObservedContainer, RuntimeError>,
     /// The last lines of output of an exited container.
     pub(super) last_lines: Option<String>,
+    /// Whether the container has exited or the action has failed while the disk was full.
+    pub(super) is_disk_full: bool,
 }
 
 impl JobResult {
@@ -79,7 +84,12 @@ impl JobResult {
         let observed = catch_panic(runtime.observe(task)).await;
         let ended = observed.as_ref().is_ok_and(|observed| observed.phase == ContainerPhase::Exited);
         let last_lines = if ended && listen { last_lines(runtime, task).await } else { None };
-        Self { task, acted, observed, last_lines }
+        let is_disk_full = match &acted {
+            // A failed download frees its space again, so only its error tells.
+            Some((_, Outcome::Rejected(_, error) | Outcome::Failed(_, error))) => error.contains(NO_SPACE) || runtime.is_disk_full(),
+            _ => ended && runtime.is_disk_full(),
+        };
+        Self { task, acted, observed, last_lines, is_disk_full }
     }
 }
 
@@ -91,7 +101,7 @@ pub(super) async fn inspect(runtime: Arc<dyn Runtime>, permits: ConcurrencyLimit
 
 /// Returns the last lines of a container's log and then the output of its failed hook, without secrets
 /// and truncated at the start if they are too long. Returns `None` if there are none.
-async fn last_lines(runtime: &dyn Runtime, task: TaskId) -> Option<String> {
+pub(crate) async fn last_lines(runtime: &dyn Runtime, task: TaskId) -> Option<String> {
     let read = tokio::time::timeout(LOG_READ_TIMEOUT, catch_panic(read_log_end(runtime, task))).await;
     let log = read.ok().and_then(Result::ok).unwrap_or_default();
     let log = runtime.output_mask(task).apply(log.strip_suffix('\n').unwrap_or(&log), Cut::Nowhere);

@@ -118,7 +118,7 @@ impl Worker {
         let (now, wall) = (self.clock.now(), self.clock.wall());
         let task = finished.task;
         let Some(held) = self.held.get_mut(&task) else { return };
-        held.memory.last_lines = finished.last_lines;
+        (held.memory.last_lines, held.memory.is_disk_full) = (finished.last_lines, finished.is_disk_full);
         held.finish_operation(finished.acted, now);
         match finished.observed {
             Ok(observed) => {

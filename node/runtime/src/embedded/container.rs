@@ -92,6 +92,11 @@ impl Container {
         })
     }
 
+    /// Records that the container's command could not be executed.
+    pub(super) fn set_never_started(&self) {
+        self.observed.send_modify(|observed| observed.container.never_started = true);
+    }
+
     /// Records the number of open ports, and returns whether it has changed.
     pub(super) fn set_open_ports(&self, count: usize) -> bool {
         self.observed.send_if_modified(|observed| std::mem::replace(&mut observed.open_ports, count) != count)

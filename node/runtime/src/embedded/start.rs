@@ -73,8 +73,8 @@ pub(super) async fn launch(
         return Err(RuntimeError::Failed(reason));
     }
     if let Err(reason) = volumes::await_permit(&container.record).await {
-        record_start_failure(shared, container, Cause::Other, &reason).await;
-        return Err(RuntimeError::Failed(reason));
+        record_start_failure(shared, container, Cause::Fenced, &reason).await;
+        return Err(RuntimeError::Caused(Cause::Fenced, Box::new(RuntimeError::Failed(reason))));
     }
     if crate::cgroup::scope::contains(&container.record.cgroup) {
         shared.spawner.join_scope().await.map_err(failed("start the systemd scope for containers"))?;
@@ -121,6 +121,7 @@ pub(super) async fn wait_for_pending_start(directory: &ContainerDir) {
 /// monitor records its exit code.
 async fn record_start_failure(shared: &Arc<Shared>, container: &Arc<Container>, cause: Cause, reason: &str) {
     container.set_exit_error(cause, reason);
+    container.set_never_started();
     match record::load::<StartRecord>(&container.directory.state()) {
         Ok(Some(started)) => {
             container.set_running(&started);

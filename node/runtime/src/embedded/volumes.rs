@@ -2,6 +2,7 @@
 //! because only the managers track which volumes exist. The node removes a volume only at the
 //! managers' request.
 
+mod changes;
 mod directories;
 mod generation;
 mod inventory;
@@ -25,6 +26,7 @@ use crate::fence::PoolPath;
 use crate::usage::now_ns;
 use crate::{RuntimeError, VolumeSize, disk, spec};
 
+pub(super) use changes::have_changed;
 pub use directories::VolumeDirectories;
 pub(super) use generation::check_generation;
 pub use generation::forget_generation;

@@ -38,6 +38,15 @@ pub(super) fn disk_space(directory: &Path) -> (u64, u64) {
     statvfs(directory).map(|disk| ((disk.f_blocks - disk.f_bfree) * disk.f_frsize, disk.f_blocks * disk.f_frsize)).unwrap_or_default()
 }
 
+/// Returns whether writes to the file system of a directory fail for lack of space, or are about to.
+pub(crate) fn is_full(directory: &Path) -> bool {
+    const MIN_BYTES: u64 = 8 << 20;
+    const MIN_INODES: u64 = 32;
+    // A file system that creates its inodes on demand reports none.
+    disk_headroom(directory)
+        .is_some_and(|disk| disk.available < MIN_BYTES || disk.inodes > 0 && disk.inodes - disk.inodes_used < MIN_INODES)
+}
+
 pub(super) fn disk_headroom(directory: &Path) -> Option<DiskHeadroom> {
     let disk = statvfs(directory).ok()?;
     Some(DiskHeadroom {

@@ -42,7 +42,16 @@ impl TryFrom<pb::JobRun> for JobRun {
 
     fn try_from(run: pb::JobRun) -> Result<Self, FieldError> {
         let (started, ended) = (Timestamp(run.started_ms), Timestamp(run.ended_ms));
-        Ok(Self { iteration: run.iteration, started, ended, completed: run.completed, wanted: run.wanted, outcome: run.outcome })
+        Ok(Self {
+            iteration: run.iteration,
+            started,
+            ended,
+            completed: run.completed,
+            wanted: run.wanted,
+            outcome: run.outcome,
+            template: None,
+            has_started: false,
+        })
     }
 }
 
@@ -73,6 +82,8 @@ impl TryFrom<pb::JobStatus> for JobStatus {
             cause: job.cause,
             next: optional_timestamp(job.next_ms),
             runs: list("runs", job.runs)?,
+            template: None,
+            has_started: false,
             wanted: job.wanted,
             completed: job.completed,
             settled: SlotRanges::default(),

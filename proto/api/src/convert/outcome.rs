@@ -23,7 +23,6 @@ impl From<&RolloutScope> for pb::RolloutScope {
             since: scope.since.0,
             rollback: scope.rollback,
             run: scope.run,
-            reconciled: scope.reconciled,
         }
     }
 }
@@ -39,7 +38,7 @@ impl TryFrom<pb::RolloutScope> for RolloutScope {
             since: Version(scope.since),
             rollback: scope.rollback,
             run: scope.run,
-            reconciled: scope.reconciled,
+            reconciled: false,
         })
     }
 }
@@ -47,7 +46,7 @@ impl TryFrom<pb::RolloutScope> for RolloutScope {
 impl From<&RolloutReport> for pb::RolloutReport {
     fn from(report: &RolloutReport) -> Self {
         let outcome = pb::RolloutOutcome::from(report.outcome).into();
-        Self { outcome, reason: report.reason.clone(), done: report.done, goal: report.goal, old: report.old }
+        Self { outcome, reason: report.reason.clone(), done: report.done, goal: report.goal, old: report.old, is_final: report.is_final }
     }
 }
 
@@ -56,6 +55,6 @@ impl TryFrom<pb::RolloutReport> for RolloutReport {
 
     fn try_from(report: pb::RolloutReport) -> Result<Self, FieldError> {
         let outcome = variant::<pb::RolloutOutcome, _>("outcome", report.outcome)?;
-        Ok(Self { outcome, reason: report.reason, done: report.done, goal: report.goal, old: report.old })
+        Ok(Self { outcome, reason: report.reason, done: report.done, goal: report.goal, old: report.old, is_final: report.is_final })
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use cluster_types::TokenLimits;
-use cluster_types::release::{LocalInputs, Preview, Release};
+use cluster_types::release::{LocalInputs, Preview, Release, ReleaseState};
 
 use crate::pb;
 
@@ -14,15 +14,20 @@ impl From<&Release> for pb::Release {
             number: release.number,
             origin: release.origin.to_string(),
             commit: release.commit.clone(),
-            state: release.result.state.word().to_owned(),
+            state: release.result.state.outcome().word().to_owned(),
             service: release.result.service.clone(),
             reason: release.result.reason.clone(),
             notes: release.result.notes.clone(),
             images: release.services.iter().map(|(name, spec)| (name.clone(), spec.task.container.image.clone())).collect(),
             changed: release.changed.keys().cloned().collect(),
             may_undo: release.may_undo,
-            background: release.traits.background.iter().cloned().collect(),
+            background: release.traits.background_jobs().cloned().collect(),
             inputs: release.traits.inputs.clone().map(Into::into),
+            output: release.result.output.clone(),
+            has_returned: release.result.state.has_returned(),
+            is_superseded: release.result.state == ReleaseState::Superseded,
+            // The other fields depend on other objects.
+            ..Self::default()
         }
     }
 }

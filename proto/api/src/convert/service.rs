@@ -93,6 +93,7 @@ impl From<&Settings> for pb::Settings {
             standbys: Some(pb::Standbys { max_loss_ms: standbys }),
             alerts: Some(to_json(&settings.alerts)),
             backups: Some(to_json(&settings.backups)),
+            release: Some(to_json(&settings.release)),
         }
     }
 }
@@ -107,6 +108,7 @@ impl TryFrom<pb::Settings> for Settings {
             standbys: standbys.map(|(volume, ms)| (volume, Duration::from_millis(ms))).collect(),
             alerts: from_json("alerts", settings.alerts)?,
             backups: from_json("backups", settings.backups)?,
+            release: from_json("release", settings.release)?,
         })
     }
 }
@@ -130,6 +132,7 @@ impl pb::ServiceSpec {
             standbys: sent.standbys.or(stored.standbys),
             alerts: sent.alerts.or(stored.alerts),
             backups: sent.backups.or(stored.backups),
+            release: sent.release.or(stored.release),
         });
     }
 }
@@ -216,6 +219,8 @@ impl TryFrom<pb::Service> for Service {
             // The service message does not carry the reasons that tasks cannot be scheduled.
             // Instead, the leader adds the reason to each task when it lists tasks.
             unplaced: Vec::new(),
+            // Clients get the conclusions of the judge with the outcome of a change or a release.
+            judgment: None,
         })
     }
 }

@@ -42,6 +42,7 @@ impl From<&ContainerStatus> for pb::ContainerStatus {
             listening_ports: status.listening_ports.iter().copied().map(u32::from).collect(),
             changed_volumes: status.changed_volumes.clone(),
             skipped_edits: status.skipped_edits.clone(),
+            never_started: status.never_started,
         }
     }
 }
@@ -60,6 +61,7 @@ impl TryFrom<pb::ContainerStatus> for ContainerStatus {
             listening_ports: status.listening_ports.into_iter().filter_map(|port| port.try_into().ok()).collect(),
             changed_volumes: bounded(status.changed_volumes),
             skipped_edits: bounded(status.skipped_edits),
+            never_started: status.never_started,
         })
     }
 }

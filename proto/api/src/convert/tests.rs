@@ -222,7 +222,7 @@ prop_compose! {
         (version, history, author) in (any::<u64>(), vec(revision(), 0..3), author()),
         (endpoint, job) in (endpoint(), option::of(job())),
     ) -> Service {
-        Service { meta, id, spec: Arc::new(spec), spec_version: Version(version), history, author, update, endpoint, job, unplaced: Vec::new() }
+        Service { meta, id, spec: Arc::new(spec), spec_version: Version(version), history, author, update, endpoint, job, unplaced: Vec::new(), judgment: None }
     }
 }
 
@@ -286,7 +286,7 @@ prop_compose! {
         (changed_volumes, skipped_edits) in (texts(), texts()),
     ) -> ContainerStatus {
         let ports = ports.into_iter().map(|port| PortBinding { port }).collect();
-        ContainerStatus { pid, exit_code, oom_killed, address, ports, is_listening, listening_ports, changed_volumes, skipped_edits }
+        ContainerStatus { pid, exit_code, oom_killed, address, ports, is_listening, listening_ports, changed_volumes, skipped_edits, never_started: oom_killed }
     }
 }
 

@@ -3,19 +3,19 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Mutex, PoisonError};
-use std::time::{Duration, SystemTime, UNIX_EPOCH};
+use std::time::Duration;
 
 use cluster_compose::stack::Stack;
-use cluster_diagnosis::FindingKind;
-use cluster_types::{ServiceState, TaskId, TaskState, Timestamp};
+use cluster_types::{RolloutOutcome, ServiceState, TaskId};
+use futures::{StreamExt as _, TryStreamExt as _};
 
 use super::aftermath;
-use crate::wait::progress::{BACKGROUND_PERIOD, WaitGoal};
-use crate::wait::{WaitEvent, WaitObserver, removed, wait};
-use crate::{Client, Exit, Failure, ServiceView, TaskView};
+use crate::wait::progress::WaitGoal;
+use crate::wait::{WaitEvent, WaitObserver, removed, report, wait};
+use crate::{Client, Exit, Failure, ServiceView};
 
-/// How long the replacement for a failed task must run before it counts as healthy.
-const PROBATION: Duration = Duration::from_secs(10);
+/// The most unchanged services whose health is requested at the same time.
+const MAX_CONCURRENT_CHECKS: usize = 8;
 
 /// The services that a deploy changed, each with the tasks that had already exited before the
 /// deploy.
@@ -67,9 +67,7 @@ async fn await_tasks(
     }
     let awaited: BTreeSet<String> = first.iter().map(|goal| goal.name.clone()).collect();
     wait_and_explain(client, first, timeout, observer).await?;
-    let mut second = goals(client, stack, Changed::new(), &awaited).await?;
-    // Do not wait out the probation period again for services that the first wait already covered.
-    second.retain(|goal| !awaited.contains(&goal.name) || goal.settle.is_zero());
+    let second = goals(client, stack, Changed::new(), &awaited).await?;
     if second.is_empty() { Ok(()) } else { wait_and_explain(client, second, timeout, observer).await }
 }
 
@@ -92,77 +90,39 @@ async fn wait_and_explain(
     Err(aftermath::explain(client, failure, &failed).await)
 }
 
+/// Returns a goal for each changed service, and for each other one that the managers do not call healthy. `awaited` are
+/// the services that an earlier wait has covered.
 async fn goals(client: &Client, stack: &Stack, mut changed: Changed, awaited: &BTreeSet<String>) -> Result<Vec<WaitGoal>, Failure> {
-    let mut goals = Vec::new();
-    let mut views: BTreeMap<String, ServiceView> =
-        client.all::<ServiceView>().await?.into_iter().map(|view| (view.name().to_owned(), view)).collect();
-    let suspects = suspects(client).await;
-    for service in &stack.services {
-        let (name, background) = (service.spec.name.clone(), service.is_background_job);
-        let view = match views.remove(&name) {
-            Some(view) => view,
+    let (mut goals, mut unchanged) = (Vec::new(), Vec::new());
+    let views = services_of(client, stack).await?;
+    for name in stack.services.iter().map(|service| service.spec.name.clone()) {
+        let view = match views.iter().find(|view| view.name() == name) {
+            Some(view) => view.clone(),
             None => client.one(&name).await.map_err(|failure| if failure.exit == Exit::NotFound { removed(&name) } else { failure })?,
         };
         let version = view.service.spec_version;
         if let Some(ended) = changed.remove(&name) {
-            goals.push(WaitGoal { name, version, floor: Some(version), ended, background, ..WaitGoal::default() });
+            goals.push(WaitGoal { name, version, floor: Some(version), ended, ..WaitGoal::default() });
             continue;
         }
         if awaited.contains(&name) && view.state() == ServiceState::Canary {
             continue;
         }
-        if background && view.running > 0 {
-            let started = view.service.job.as_ref().map(|job| job.started).unwrap_or_default();
-            if awaited.contains(&name) || now().since(started) >= BACKGROUND_PERIOD {
-                continue;
-            }
-        }
-        let tasks = if view.spec().mode.is_job() { Vec::new() } else { client.tasks_of(&view).await? };
-        let is_on_probation = tasks.iter().any(|task| is_on_probation(task, now()));
-        if is_on_probation || !is_healthy(&view) || !awaited.contains(&name) && suspects.contains(&name) {
-            // This deploy did not change the service, so we judge it by its last update. Failures
-            // from before the deploy count too, so that a crash loop is reported without waiting
-            // for another restart.
-            let update = view.service.update.as_ref();
-            let (floor, rollback) = (update.map(|update| update.target), update.is_some_and(|update| update.state.is_rollback()));
-            let settle = if is_on_probation { PROBATION } else { Duration::ZERO };
-            goals.push(WaitGoal { name, version, floor, rollback, settle, background, checks_requests: true, ..WaitGoal::default() });
-        }
+        // Failures from before the deploy count too, so that a crash loop is reported without waiting for another restart.
+        let update = view.service.update.as_ref();
+        let (floor, rollback) = (update.map(|update| update.target), update.is_some_and(|update| update.state.is_rollback()));
+        unchanged.push(WaitGoal { checks_health: !awaited.contains(&name), name, version, floor, rollback, ..WaitGoal::default() });
     }
-    Ok(goals)
+    let checks = unchanged.into_iter().map(|goal| unless_healthy(client, goal));
+    let unhealthy: Vec<Option<WaitGoal>> =
+        futures::stream::iter(Vec::from_iter(checks)).buffered(MAX_CONCURRENT_CHECKS).try_collect().await?;
+    Ok(goals.into_iter().chain(unhealthy.into_iter().flatten()).collect())
 }
 
-/// Returns the services whose first finding is a closed target port, a crash or a failing route, which can hold
-/// while all replicas are running. Their wait decides whether that matters.
-async fn suspects(client: &Client) -> BTreeSet<String> {
-    use FindingKind::{Crashing, OutOfMemory, PortClosed, RequestsFailing, RouteBlocked};
-    let views = client.for_supplementary_reads().all::<ServiceView>().await.unwrap_or_default();
-    let is_suspect = |view: &&ServiceView| {
-        let cause = view.health.as_ref().map(|it| FindingKind::named(&it.cause));
-        matches!(cause, Some(PortClosed | Crashing | OutOfMemory | RequestsFailing | RouteBlocked)) && !view.spec().mode.is_job()
-    };
-    views.iter().filter(is_suspect).map(|view| view.name().to_owned()).collect()
-}
+async fn unless_healthy(client: &Client, goal: WaitGoal) -> Result<Option<WaitGoal>, Failure> {
+    use RolloutOutcome::{JobCompleted, JobScheduled, Succeeded};
 
-/// Returns true if a job has completed, or if all replicas of a service run its current spec and
-/// receive traffic or have completed.
-fn is_healthy(view: &ServiceView) -> bool {
-    if view.spec().mode.is_job() {
-        let (completed, wanted) = view.completions;
-        return view.spec().schedule.is_some() || completed >= wanted && view.service.job.as_ref().is_some_and(|job| job.ended.is_some());
-    }
-    let missing = view.desired_tasks().saturating_sub(view.completions.0);
-    let is_rolled_out = view.service.update.as_ref().is_none_or(|update| update.state.is_completed() || view.updated >= missing);
-    is_rolled_out && view.running >= missing
-}
-
-/// Returns true if a task replaces a failed one and has not run for long. Such a task does not
-/// prove that the service is healthy, because each task in a crash loop also runs briefly.
-fn is_on_probation(view: &TaskView, now: Timestamp) -> bool {
-    let is_active = view.task.should_run() && view.task.status.state != TaskState::Complete;
-    is_active && view.task.failures > 0 && view.task.life.ran.is_none_or(|ran| now.since(ran) < PROBATION)
-}
-
-pub(crate) fn now() -> Timestamp {
-    Timestamp::default().plus(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
+    let report = report(client, &goal, Duration::ZERO).await?.report;
+    let is_healthy = report.is_final && matches!(report.outcome, Succeeded | JobCompleted | JobScheduled);
+    Ok((!is_healthy).then_some(goal))
 }

@@ -61,6 +61,9 @@ async fn leftover_files<K: VersionedFileResource>(client: &Client, stack: &Stack
 /// reported as removed.
 pub(super) async fn prune(client: &Client, stack: &Stack, before: &[Leftover], observer: DeployObserver<'_>) -> Result<(), Failure> {
     let remaining = if before.is_empty() { Vec::new() } else { leftovers(client, stack).await? };
+    let has_secret = remaining.iter().any(|leftover| leftover.kind == Some(FileKind::Secret));
+    let is_on_probation =
+        has_secret && crate::releases::list(client, &stack.name).await?.iter().any(|it| it.content.probation_until_ms > 0);
     for leftover in before {
         let (noun, name) = (leftover.kind.map_or("network", FileKind::noun), leftover.name.as_str());
         match remaining.iter().find(|other| other.id == leftover.id) {
@@ -72,6 +75,11 @@ pub(super) async fn prune(client: &Client, stack: &Stack, before: &[Leftover], o
                 if !users.is_empty() {
                     observer(DeployEvent::Kept { noun, name, users: &users });
                 }
+                continue;
+            }
+            // The managers remove it when the probation ends.
+            Some(_) if is_on_probation && leftover.kind == Some(FileKind::Secret) => {
+                observer(DeployEvent::KeptForProbation(name));
                 continue;
             }
             Some(_) => retry_while_in_use(|| remove(client, leftover), observer).await?,

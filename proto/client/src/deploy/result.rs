@@ -3,19 +3,18 @@
 use std::time::Duration;
 
 use cluster_compose::stack::Stack;
-use cluster_types::release::ReleaseState;
-use cluster_types::{Service, UpdateCause, UpdateState};
+use cluster_types::release::ReleaseOutcome;
 use tokio::time::Instant;
 
 use super::aftermath;
 use super::health::{Changed, await_healthy};
 use crate::releases::{self, ReleaseView};
-use crate::wait::WaitObserver;
-use crate::{Cause, Client, Exit, Failure, ServiceView};
+use crate::wait::{WaitObserver, quoted};
+use crate::{Cause, Client, Exit, Failure};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(100);
-/// How long the managers may take to agree that a release has failed.
-const DECISION_TIMEOUT: Duration = Duration::from_secs(15);
+/// How long the details of a failure may take.
+const DETAILS_TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Shows the progress of the stack's services, and then waits until the release has its result. Number 0 means
 /// that the command has created no release. A failure names the uploaded files that do not have the version that their specs ask for.
@@ -28,7 +27,7 @@ pub(crate) async fn await_release(
 ) -> Result<(), Failure> {
     let Err(failure) = follow(client, stack, release, timeout, observer).await else { return Ok(()) };
     let skipped = super::skipped_edits_of(client, |name| stack.services.iter().any(|service| service.spec.name == name));
-    let skipped = tokio::time::timeout(DECISION_TIMEOUT, skipped).await.ok().and_then(Result::ok).unwrap_or_default();
+    let skipped = tokio::time::timeout(DETAILS_TIMEOUT, skipped).await.ok().and_then(Result::ok).unwrap_or_default();
     Err(skipped.into_iter().fold(failure, |failure, (path, source)| {
         let failure = failure.fix(format!("to replace what containers have written to {source}, deploy with: --overwrite {source}"));
         with_notes(failure, [format!("{path} was neither updated nor rolled back, because containers have written to {source}.")])
@@ -52,17 +51,15 @@ async fn follow(
     let (name, pb) = (format!("release {} of {}", release.content.number, stack.name), &release.content);
     let history = format!("see its state: cluster history -p {} {}", stack.name, pb.number);
     match (release.state(), waited) {
-        (ReleaseState::Undone | ReleaseState::Undoing | ReleaseState::UndoFailed, waited) => {
-            Err(undone(client, &name, &release, waited.err()).await)
-        }
-        (ReleaseState::InProgress, Err(failure)) if pb.may_undo => {
+        (_, waited) if pb.has_returned => Err(undone(client, &name, &release, waited.err()).await),
+        (ReleaseOutcome::InProgress, Err(failure)) if pb.may_undo => {
             Err(with_notes(failure, [format!("The managers undo {name} if it fails.")]))
         }
-        (ReleaseState::InProgress, Ok(())) if !waits_for_user(client, &release).await? => {
+        (ReleaseOutcome::InProgress, Ok(())) if !pb.awaits_user => {
             let failure = Failure::new("E0303", format!("timed out: {name} has no result yet")).exit(Exit::Timeout);
             Err(failure.fix(history).note("The release continues in the background."))
         }
-        (ReleaseState::Failed, waited) => {
+        (ReleaseOutcome::Failed, waited) => {
             let failure = waited
                 .err()
                 .unwrap_or_else(|| Failure::new("E0301", format!("{name} has failed")).exit(Exit::Tasks).cause(pb.reason.clone()));
@@ -78,8 +75,12 @@ async fn follow(
 /// such as a repeated one, shares its result.
 async fn release_in_progress(client: &Client, stack: &Stack) -> Result<u64, Failure> {
     let is_selected = |name: &String| stack.services.iter().any(|service| service.spec.name == *name);
-    let is_shared =
-        |it: &&ReleaseView| it.state() == ReleaseState::InProgress && it.content.may_undo && it.content.changed.iter().any(is_selected);
+    let is_shared = |it: &&ReleaseView| {
+        it.state() == ReleaseOutcome::InProgress
+            && !it.content.has_returned
+            && it.content.may_undo
+            && it.content.changed.iter().any(is_selected)
+    };
     Ok(releases::list(client, &stack.name).await?.iter().find(is_shared).map_or(0, |release| release.content.number))
 }
 
@@ -91,52 +92,27 @@ async fn await_result(
     has_failed: bool,
     deadline: Option<Instant>,
 ) -> Result<Option<ReleaseView>, Failure> {
-    let started = Instant::now();
     loop {
         let all = releases::list(client, stack).await?;
         let Some(release) = all.iter().find(|release| release.content.number == number) else { return Ok(None) };
-        let is_late = deadline.is_some_and(|deadline| Instant::now() >= deadline);
-        let is_over = match release.state() {
-            ReleaseState::Superseded if !has_failed && all.iter().any(|later| later.content.number == number + 1) => {
-                number += 1;
-                continue;
-            }
-            ReleaseState::InProgress if has_failed => {
-                !release.content.may_undo || started.elapsed() >= DECISION_TIMEOUT || is_paused_by_user(client, release).await?
-            }
-            ReleaseState::InProgress => waits_for_user(client, release).await?,
-            state => !state.is_open(),
-        };
-        if is_over || is_late {
+        if release.content.is_superseded && !has_failed && all.iter().any(|later| later.content.number == number + 1) {
+            number += 1;
+            continue;
+        }
+        let is_over = release.state() != ReleaseOutcome::InProgress || release.content.awaits_user;
+        if is_over || deadline.is_some_and(|deadline| Instant::now() >= deadline) {
             return Ok(Some(release.clone()));
         }
         tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
-/// Returns whether a service of a release has canaries to promote, or an update to resume.
-async fn waits_for_user(client: &Client, release: &ReleaseView) -> Result<bool, Failure> {
-    let waits = |it: &Service| it.update.as_ref().is_some_and(|update| update.state.is_waiting_for_user()) && !it.awaits_canary_analysis();
-    any_service(client, release, waits).await
-}
-
-/// Unlike a pause after a failure, one by a user leads to no decision of the managers.
-async fn is_paused_by_user(client: &Client, release: &ReleaseView) -> Result<bool, Failure> {
-    let is_paused = |it: &Service| it.update.as_ref().is_some_and(|update| update.state == UpdateState::Paused);
-    any_service(client, release, |it| is_paused(it) && it.update_cause() == Some(UpdateCause::User)).await
-}
-
-async fn any_service(client: &Client, release: &ReleaseView, condition: impl Fn(&Service) -> bool) -> Result<bool, Failure> {
-    let is_changed = |view: &ServiceView| release.content.changed.iter().any(|name| name == view.name());
-    Ok(client.all::<ServiceView>().await?.iter().any(|view| is_changed(view) && condition(&view.service)))
-}
-
 /// Returns the error for a release that the managers have rolled back. `observed` is how its wait has ended.
 async fn undone(client: &Client, name: &str, release: &ReleaseView, observed: Option<Failure>) -> Failure {
     let (content, stack) = (&release.content, &release.content.stack);
     let (what, exit, state) = match release.state() {
-        ReleaseState::Undone => ("was rolled back", Exit::RolledBack, "The previous version is serving."),
-        ReleaseState::Undoing => ("is being rolled back", Exit::RolledBack, "The managers continue to restore the previous version."),
+        ReleaseOutcome::Undone => ("was rolled back", Exit::RolledBack, "The previous version is serving."),
+        ReleaseOutcome::InProgress => ("is being rolled back", Exit::RolledBack, "The managers continue to restore the previous version."),
         _ => ("could not be rolled back", Exit::Tasks, "The previous version is restored, but is not healthy."),
     };
     let mut failure =
@@ -147,7 +123,8 @@ async fn undone(client: &Client, name: &str, release: &ReleaseView, observed: Op
     let is_new = |cause: &Cause| matches!(cause, Cause::Message(text) if *text != content.reason);
     failure.causes = [Cause::Message(content.reason.clone())].into_iter().chain(details.into_iter().filter(is_new)).collect();
     let is_quoted = |line: &str| failure.causes.iter().any(|cause| matches!(cause, Cause::Message(text) if text.contains(line)));
-    let output = aftermath::last_output(client, &content.service, release.created.0).await;
+    let stored = (!content.output.is_empty()).then(|| format!("the last output of {}:{}", content.service, quoted(&content.output)));
+    let output = if stored.is_some() { stored } else { aftermath::last_output(client, &content.service, release.created.0).await };
     let output = output.filter(|output| !output.lines().last().is_some_and(is_quoted));
     failure.causes.extend(output.map(Cause::Message));
     let failure = failure.fix(format!("see what it changed: cluster history -p {stack} {}", content.number));

@@ -1,4 +1,5 @@
 //! Delays a deploy while it would stop a job halfway, such as the migration of the deploy before it.
+//! The managers refuse it if a newer deploy arrives meanwhile.
 
 use std::time::Duration;
 
@@ -21,9 +22,10 @@ impl<'a> DeployPlan<'a> {
         deadline: Option<Instant>,
         observer: DeployObserver<'_>,
     ) -> Result<Self, Failure> {
-        let mut announced = String::new();
+        let (mut announced, mut ticket) = (String::new(), 0);
         loop {
-            let plan = Self::new(client, stack, options.clone(), &|_| {}).await?;
+            let plan = Self::request_plan(client, stack, options.clone(), Some(ticket)).await?;
+            ticket = plan.ticket;
             let job = &plan.response.awaited_job;
             if job.is_empty() {
                 plan.completed().for_each(|name| observer(DeployEvent::NotRunAgain(name)));

@@ -6,9 +6,12 @@ use std::time::Duration;
 
 use cluster_types::{Cause, NamedId, NodeId, Task, TaskState};
 
-use super::progress::{ProgressUpdate, SCHEDULING_TIMEOUT, WaitOutcome};
+use super::progress::{ProgressUpdate, WaitOutcome};
 use crate::format_elapsed;
 use crate::{Exit, Failure, TaskView};
+
+/// How long a drain may be blocked before the wait for it fails.
+const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The progress of a drain so far.
 #[derive(Debug, Clone)]

@@ -1,19 +1,14 @@
 //! Tracks a service's progress from successive polls, without I/O. Decides which changes to report,
-//! and turns the managers' report of the rollout into the result of the wait.
+//! and puts the managers' result into words.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
-use cluster_types::{Cause, RolloutOutcome, RolloutReport, RolloutScope, Task, TaskId, TaskState, UpdateState, Version};
+use cluster_types::{Cause, RolloutOutcome, RolloutScope, TaskId, TaskState, UpdateState, Version};
 
-use super::{service_warning as warning, summary};
+use super::{Reported, service_warning as warning, summary};
 use crate::{Failure, ServiceView, TaskView, format_elapsed, rfc3339};
 
-/// How long tasks may stay unschedulable before the wait fails.
-pub(super) const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(10);
-/// How long a background job must run before the wait for it ends.
-pub const BACKGROUND_PERIOD: Duration = Duration::from_secs(10);
 /// Above this number of tasks, only errors and counts are reported.
 const MAX_TASKS_WITH_DETAIL: u64 = 20;
 
@@ -35,13 +30,17 @@ pub struct WaitGoal {
     pub rollback: bool,
     /// If the command started a job run, the number of that run. Earlier runs are ignored.
     pub run: Option<u64>,
-    /// How long the goal must remain reached before the wait succeeds. It applies only if it is
-    /// longer than the default period.
-    pub settle: Duration,
-    /// Whether the service is a job that nothing waits for, and that may never exit.
-    pub background: bool,
-    /// Whether failing requests keep the wait from succeeding. After a change, they are measured too late for that.
-    pub checks_requests: bool,
+    /// Whether the command has not changed the service, and waits until it is healthy.
+    pub checks_health: bool,
+}
+
+impl WaitGoal {
+    /// Returns the scope to send to the managers.
+    #[must_use]
+    pub fn scope(&self) -> RolloutScope {
+        let Self { version, floor, since, rollback, run, .. } = *self;
+        RolloutScope { version, floor, ended: self.ended.clone(), since, rollback, run, reconciled: false }
+    }
 }
 
 /// The progress observed so far.
@@ -51,22 +50,12 @@ pub struct Progress {
     seen: BTreeMap<TaskId, (TaskState, String)>,
     /// The tasks that have ended, by slot.
     failures: BTreeMap<String, Vec<TaskId>>,
-    /// The elapsed time since which the rollout has been blocked only by tasks that cannot be
-    /// scheduled.
-    stuck: Option<Duration>,
-    /// Whether a dependency of this service is still being waited for.
-    waits: bool,
     /// Whether all tasks without a node were waiting for a dependency in the last poll.
     awaits_dependency: bool,
-    /// Whether the change had tasks to start, and had not succeeded, when the service last had replicas.
-    is_untested: bool,
-    /// The elapsed time since which all desired tasks have been serving while no update has started
-    /// for this change.
-    idle: Option<Duration>,
     /// The last reported count, or `None` before the first poll.
     counted: Option<(u64, u64)>,
-    /// The elapsed time since which all unfinished tasks of a background job have been serving.
-    in_background: Option<Duration>,
+    /// What the managers last said that the wait is for.
+    obstacle: String,
     /// The descriptions of the tasks that were seen unhealthy, which outlast a rollback.
     unhealthy: BTreeMap<TaskId, String>,
     blind: bool,
@@ -138,10 +127,7 @@ pub enum WaitOutcome {
     /// The wait continues.
     #[default]
     InProgress,
-    /// All tasks are serving. The wait succeeds if they keep serving for the stable period.
-    Reached,
-    /// The wait succeeded for a reason other than all tasks serving, for example because a job
-    /// completed. Holds the final message and an optional next step.
+    /// The wait succeeded. Holds the final message and an optional next step.
     Finished(String, Option<String>),
     /// The change cannot succeed.
     Failed(Failure),
@@ -154,13 +140,9 @@ impl Progress {
             goal,
             seen: BTreeMap::new(),
             failures: BTreeMap::new(),
-            stuck: None,
-            waits: false,
             awaits_dependency: false,
-            is_untested: false,
-            idle: None,
             counted: None,
-            in_background: None,
+            obstacle: String::new(),
             unhealthy: BTreeMap::new(),
             blind: false,
             update: None,
@@ -173,30 +155,16 @@ impl Progress {
         &self.goal.name
     }
 
-    pub(super) fn stable_period(&self) -> Duration {
-        self.goal.settle
-    }
-
-    /// Sets whether the wait for one of this service's dependencies is still in progress. During
-    /// that time, this service's unscheduled tasks do not time out.
-    pub fn set_waiting_on_dependency(&mut self, waits: bool) {
-        self.waits = waits;
-    }
-
-    /// Returns the scope to send to the managers when requesting the rollout's outcome. `elapsed`
-    /// is the time since the wait started.
-    pub fn scope(&self, elapsed: Duration) -> RolloutScope {
-        let WaitGoal { version, floor, since, rollback, run, .. } = self.goal;
-        let reconciled = self.idle.is_some_and(|idle| elapsed.saturating_sub(idle) >= RECONCILE_GRACE_PERIOD);
-        RolloutScope { version, floor, ended: self.goal.ended.clone(), since, rollback, run, reconciled }
+    /// Returns the change that is tracked.
+    pub fn goal(&self) -> &WaitGoal {
+        &self.goal
     }
 
     /// Records a poll of the service, its tasks and the outcome of the change.
-    pub fn observe(&mut self, service: &ServiceView, tasks: &[TaskView], report: &RolloutReport, elapsed: Duration) -> ProgressUpdate {
-        let scope = self.scope(elapsed);
+    pub fn observe(&mut self, reported: &Reported, tasks: &[TaskView], elapsed: Duration) -> ProgressUpdate {
+        let (scope, Reported { service, report, .. }) = (self.goal.scope(), reported);
         let wanted: Vec<&TaskView> = tasks.iter().filter(|view| view.task.should_run()).collect();
         let (running, goal, old) = (report.done, report.goal, report.old);
-        self.idle = scope.is_idle(&service.service, running + old, goal).then(|| self.idle.unwrap_or(elapsed));
         let unit = match old {
             _ if service.spec().mode.is_job() => "completed",
             0 if goal > 0 && service.completions.0 >= goal => "completed",
@@ -206,21 +174,22 @@ impl Progress {
         let lines = self.changes(service, tasks, &scope, (running, goal), (unit, old));
         let warnings = self.warnings(service);
         self.record_health(tasks, &scope);
-        self.record_background(&wanted, elapsed);
         let (pending, mut ended) = (summary::pending(&wanted), summary::ended(tasks, &self.failures));
         ended.extend(self.unhealthy.values().cloned());
         let (now, remark) = (summary::current_activity(&wanted, &pending), summary::remark(&service.service, &scope));
         let wrote = summary::may_have_logs(tasks, &self.failures) || !self.unhealthy.is_empty();
         let mut step =
             ProgressUpdate { running, goal, unit, old, lines, warnings, now, remark, pending, ended, wrote, ..ProgressUpdate::default() };
-        let is_stuck = report.outcome == RolloutOutcome::Unschedulable && !self.waits;
-        self.stuck = is_stuck.then(|| self.stuck.unwrap_or(elapsed));
+        if report.outcome == RolloutOutcome::InProgress && !report.reason.is_empty() {
+            let is_new = std::mem::replace(&mut self.obstacle, report.reason.clone()).is_empty();
+            step.lines.extend(is_new.then(|| format!("{}: {}", self.goal.name, report.reason)));
+            step.now.clone_from(&report.reason);
+        }
         let mut unplaced = wanted.iter().map(|view| &view.task.status).filter(|status| status.placement_error().is_some());
         self.awaits_dependency = unplaced.all(|status| matches!(status.cause(), Some(Cause::Dependency(_))));
-        if goal > 0 {
-            self.is_untested = self.goal.floor.is_some() && report.outcome != RolloutOutcome::Succeeded;
+        if report.is_final {
+            step.verdict = self.result(reported, &step, elapsed).unwrap_or_default();
         }
-        step.verdict = self.verdict(service, report, &step, elapsed).unwrap_or_default();
         self.blind = false;
         step
     }
@@ -237,33 +206,24 @@ impl Progress {
         }
     }
 
-    fn record_background(&mut self, wanted: &[&TaskView], elapsed: Duration) {
-        let mut unfinished = wanted.iter().map(|view| &view.task).filter(|task| task.status.state != TaskState::Complete).peekable();
-        let is_current = |task: &Task| task.status.is_serving() && self.goal.floor.is_none_or(|floor| task.spec_version >= floor);
-        let is_running = self.goal.background && unfinished.peek().is_some() && unfinished.all(is_current);
-        self.in_background = is_running.then(|| self.in_background.unwrap_or(elapsed));
-    }
-
-    /// Returns the result of the wait with its message, or `None` if the wait continues.
-    fn verdict(&self, view: &ServiceView, report: &RolloutReport, step: &ProgressUpdate, elapsed: Duration) -> Option<WaitOutcome> {
+    /// Puts the result of the wait into words.
+    fn result(&self, reported: &Reported, step: &ProgressUpdate, elapsed: Duration) -> Option<WaitOutcome> {
+        let Reported { service: view, report, remarks, .. } = reported;
         let (name, service) = (&self.goal.name, &view.service);
+        let step = &ProgressUpdate { ended: summary::causes(reported, &step.ended), ..step.clone() };
         Some(match report.outcome {
-            RolloutOutcome::InProgress => {
-                self.in_background.filter(|since| elapsed.saturating_sub(*since) >= BACKGROUND_PERIOD)?;
-                WaitOutcome::Finished(
-                    format!("{name} is still running, and continues in the background"),
-                    Some("note: it is not restarted when it exits; to keep it running, set `restart: always`".to_owned()),
-                )
+            RolloutOutcome::InProgress => return None,
+            RolloutOutcome::Succeeded if view.spec().mode.is_job() => WaitOutcome::Finished(
+                format!("{name} is still running, and continues in the background"),
+                Some("note: it is not restarted when it exits; to keep it running, set `restart: always`".to_owned()),
+            ),
+            RolloutOutcome::Succeeded => {
+                let message = remarks.iter().fold(step.success_message(name, elapsed), |message, remark| format!("{message}; {remark}"));
+                WaitOutcome::Finished(message, None)
             }
-            RolloutOutcome::Succeeded if self.is_untested && view.spec().mode.tasks() == Some(0) && !view.spec().starts_on_request() => {
-                WaitOutcome::Failed(summary::untested(name))
-            }
-            RolloutOutcome::Succeeded => WaitOutcome::Reached,
+            RolloutOutcome::Failing if !remarks.is_empty() => WaitOutcome::Failed(summary::not_working(&report.reason, remarks)),
             RolloutOutcome::Failing => WaitOutcome::Failed(summary::failing(name, step)),
-            RolloutOutcome::Unschedulable => {
-                self.stuck.filter(|since| elapsed.saturating_sub(*since) >= SCHEDULING_TIMEOUT)?;
-                WaitOutcome::Failed(summary::unplaceable(name, (step.running, step.goal), &step.pending))
-            }
+            RolloutOutcome::Unschedulable => WaitOutcome::Failed(summary::unplaceable(name, (step.running, step.goal), &step.pending)),
             RolloutOutcome::RolledBack => WaitOutcome::Failed(summary::rolled_back(service, &report.reason, step)),
             RolloutOutcome::Paused => WaitOutcome::Failed(summary::paused(name, service.update.as_ref()?, step)),
             RolloutOutcome::AwaitingPromotion if view.updated == 0 && step.running == 0 => {
@@ -294,7 +254,7 @@ impl Progress {
     /// Records a poll that failed because the cluster is unavailable.
     pub fn observe_unavailable(&mut self, failure: &Failure) -> ProgressUpdate {
         let lines = if self.blind { Vec::new() } else { vec![format!("{}: {}; retrying", self.goal.name, failure.what)] };
-        (self.blind, self.idle) = (true, None);
+        self.blind = true;
         let (running, goal) = self.counted.unwrap_or_default();
         ProgressUpdate { running, goal, unit: "running", lines, now: failure.what.clone(), ..ProgressUpdate::default() }
     }

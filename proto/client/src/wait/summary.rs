@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use cluster_types::{HealthState, RolloutScope, Service, TaskId, TaskState, UpdateState, UpdateStatus, Version};
+use cluster_types::{HealthState, RolloutOutcome, RolloutScope, Service, TaskId, TaskState, UpdateState, UpdateStatus, Version};
 
+use super::Reported;
 use super::progress::{ProgressUpdate, WaitGoal};
 use crate::format_elapsed;
 use crate::{Exit, Failure, TaskView};
@@ -94,7 +95,7 @@ pub(super) fn unhealthy(view: &TaskView) -> Option<String> {
 }
 
 /// Indents a container's output for display below a message.
-fn quoted(output: &str) -> String {
+pub(crate) fn quoted(output: &str) -> String {
     output.trim_end().lines().map(|line| format!("\n  | {line}")).collect()
 }
 
@@ -129,12 +130,20 @@ pub(super) fn without_canary(name: &str) -> Failure {
         .fix(format!("see the cause and the next step: cluster why {name}"))
 }
 
-/// Returns the error for a service that was scaled to zero before its new tasks had proved that they work.
-pub(super) fn untested(name: &str) -> Failure {
-    Failure::new("E0301", format!("{name} was scaled to zero before its new version had become healthy"))
-        .exit(Exit::Tasks)
-        .fix(format!("return to the version that worked: cluster service rollback {name}"))
-        .note("The change is still in effect. If you scale the service up, it runs the new version, and is not rolled back automatically.")
+/// Returns the error for a service that does not work although its replicas run.
+pub(super) fn not_working(what: &str, fixes: &[String]) -> Failure {
+    let failure = Failure::new("E0301", what).exit(Exit::Tasks);
+    fixes.iter().fold(failure, |failure, fix| failure.fix(fix.clone())).note("The change is still in effect.")
+}
+
+/// Returns the causes of a failure. If no task has ended during the wait, only the managers know them.
+pub(super) fn causes(Reported { report, output, .. }: &Reported, ended: &[String]) -> Vec<String> {
+    match report.outcome {
+        _ if !ended.is_empty() => ended.to_vec(),
+        RolloutOutcome::Failing => vec![format!("{}{}", report.reason, quoted(output))],
+        _ if !output.is_empty() => vec![format!("the last output:{}", quoted(output))],
+        _ => Vec::new(),
+    }
 }
 
 /// Returns the error for tasks that keep failing.

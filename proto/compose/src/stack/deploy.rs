@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use cluster_types::constraint::{ConstraintKey, as_node_label};
 use cluster_types::limits::{MAX_PIDS, MAX_RESTART_ATTEMPTS};
+use cluster_types::verdict::ReleasePolicy;
 use cluster_types::{
     Constraint, EndpointMode, EndpointSpec, FailureAction, GenericRequests, Limits, Placement, Platform, Ratio, Reservation,
     RestartCondition, RestartPolicy, ServiceMode, UpdateConfig, UpdateOrder,
@@ -138,11 +139,12 @@ impl Converter<'_> {
         on_nodes
     }
 
-    pub(super) fn update(&mut self, path: &str, config: Option<&model::UpdateConfig>) -> UpdateConfig {
-        let default = UpdateConfig::default();
+    /// Each key of `config` changes only its own setting of `default`.
+    pub(super) fn update(&mut self, path: &str, config: Option<&model::UpdateConfig>, default: UpdateConfig) -> UpdateConfig {
         let Some(config) = config else { return default };
         let failure_action = match config.failure_action.as_str() {
-            "" | "pause" => FailureAction::Pause,
+            "" => default.failure_action,
+            "pause" => FailureAction::Pause,
             "continue" => FailureAction::Continue,
             "rollback" => FailureAction::Rollback,
             other => {
@@ -154,11 +156,38 @@ impl Converter<'_> {
         UpdateConfig {
             parallelism: config.parallelism.and_then(|count| u64::try_from(count).ok()).unwrap_or(default.parallelism),
             delay: config.delay.0,
-            order: if config.order == "start-first" { UpdateOrder::StartFirst } else { UpdateOrder::StopFirst },
+            order: match config.order.as_str() {
+                "" => default.order,
+                "start-first" => UpdateOrder::StartFirst,
+                _ => UpdateOrder::StopFirst,
+            },
             monitor,
             failure_action,
             max_failure_ratio: Ratio(thousandths(config.max_failure_ratio)),
             ..default
+        }
+    }
+}
+
+/// Returns the policy that says which update settings the files have chosen.
+pub(super) fn release_policy(deploy: &Deploy) -> ReleasePolicy {
+    let config = deploy.update_config.as_ref();
+    ReleasePolicy {
+        has_own_order: config.is_some_and(|config| !config.order.is_empty()),
+        has_own_parallelism: config.is_some_and(|config| config.parallelism.is_some()),
+        ..ReleasePolicy::default()
+    }
+}
+
+/// Removes the safe defaults from the spec of a job, which has no rolling updates.
+pub(super) fn drop_update_defaults(spec: &mut cluster_types::ServiceSpec, deploy: &Deploy) {
+    spec.settings.release = None;
+    for (config, given) in [(&mut spec.update, &deploy.update_config), (&mut spec.rollback, &deploy.rollback_config)] {
+        if given.as_ref().is_none_or(|given| given.order.is_empty()) {
+            config.order = UpdateOrder::default();
+        }
+        if given.as_ref().is_none_or(|given| given.failure_action.is_empty()) {
+            config.failure_action = FailureAction::default();
         }
     }
 }

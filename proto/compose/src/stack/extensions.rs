@@ -9,6 +9,7 @@ mod job;
 mod labels;
 mod near_miss;
 mod readiness;
+mod release;
 mod scaling;
 mod setting;
 mod standby;
@@ -26,7 +27,7 @@ type Apply = fn(&mut Target<'_, '_>, &Setting) -> Result<(), InvalidSetting>;
 
 /// The keys, in the order in which they are applied. `x-schedule` changes the mode, on which later
 /// keys depend.
-const KEYS: [(&str, Apply); 16] = [
+const KEYS: [(&str, Apply); 19] = [
     ("x-schedule", job::schedule),
     ("x-max-concurrent", job::max_concurrent),
     ("x-run-timeout", run_timeout),
@@ -34,6 +35,9 @@ const KEYS: [(&str, Apply); 16] = [
     ("x-restart-max-delay", restart_max_delay),
     ("x-on-node-lost", on_node_lost),
     ("x-update-progress-deadline", progress_deadline),
+    ("x-probe", release::probe),
+    ("x-probation", release::probation),
+    ("x-older-image", release::older_image),
     ("x-canary", canary::canary),
     ("x-affinity", affinity),
     ("x-placement-ranking", ranking),

@@ -71,6 +71,7 @@ services:
       rollback_config: {parallelism: 2}
     x-route: http://shop.example
     x-readiness: ok
+    x-probe: /up
     x-restart-max-delay: 1m
     x-on-node-lost: keep
     x-update-progress-deadline: 1m
@@ -115,7 +116,7 @@ fn parts<T>(part: impl Fn(ServiceSpec) -> T) -> Vec<T> {
 #[test]
 fn every_field_of_a_service_has_a_key() {
     assert_set! { specs(), ServiceSpec { name, labels, task, mode, update, rollback, schedule, ports, endpoint, depends_on, routes, settings } }
-    assert_set! { parts(|spec| spec.settings), Settings { run_timeout, standbys, alerts, backups } }
+    assert_set! { parts(|spec| spec.settings), Settings { run_timeout, standbys, alerts, backups, release } }
     assert_set! { parts(|spec| spec.endpoint), EndpointSpec { mode, affinity } }
     assert_set! {
         parts(|spec| spec.update),

@@ -7,6 +7,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::alert::AlertPolicy;
 use crate::backup::BackupPolicy;
+use crate::verdict::ReleasePolicy;
 
 /// The settings that survive an update through Docker's API.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
@@ -24,6 +25,9 @@ pub struct Settings {
     /// The backup settings of the mounted volumes, by the name in the mount.
     #[serde(skip_serializing_if = "BTreeMap::is_empty")]
     pub backups: BTreeMap<String, BackupPolicy>,
+    /// How changes are proven, or `None` if they are rolled out as in Swarm.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub release: Option<ReleasePolicy>,
 }
 
 impl Settings {

@@ -98,6 +98,9 @@ fn random(stack: &str, service: &str, view: &View, chance: &mut SeededRng) -> St
     };
     spec.task.container.image = format!("{kind}:{release}");
     spec.update.failure_action = if chance.percent(50) { FailureAction::Pause } else { FailureAction::Continue };
+    if has_default_update {
+        spec.update.failure_action = FailureAction::Rollback;
+    }
     let waits_for = |service, condition| vec![Dependency { service: name(service), condition }];
     match service {
         "db" if stack == PREVIEW => VolumeSetup::of(&["shop-pr_data"]).apply(&mut spec),
@@ -125,7 +128,6 @@ fn random(stack: &str, service: &str, view: &View, chance: &mut SeededRng) -> St
         spec,
         networks: vec![network],
         keeps_scale: true,
-        has_default_update,
         image_volumes: Some(declared.into_iter().collect()),
         ..StackService::default()
     }

@@ -11,7 +11,7 @@ mod volume;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use cluster_decide::networking::{canary, leases, network};
+use cluster_decide::networking::{leases, network};
 use cluster_decide::planning::revision;
 use cluster_decide::queries::volumes::require_unchanged;
 use cluster_decide::services::rebalance;
@@ -19,7 +19,7 @@ use cluster_decide::storage::volume::inventory::awaiting_found_data;
 use cluster_decide::validate;
 use cluster_state::View;
 use cluster_types::alert::Silence;
-use cluster_types::route::ResponseStats;
+use cluster_types::verdict::{Fault, FaultKind};
 use cluster_types::{
     Author, Change, Entry, EntryMode, IdStream, Meta, Named, NamedContent, Network, NetworkId, NetworkSpec, Node, NodeDescription, NodeId,
     NodeNetwork, NodeStatus, Object, ObjectKey, RequestId, RolloutAction, Service, ServiceStep, Timestamp, Volume,
@@ -96,8 +96,8 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
         Operation::RollBack(name) => {
             let service = view.service_by_name(name).ok_or("there is no such service")?;
             let to = revision::find(view, service, 0).ok_or("there is nothing to go back to")?;
-            let step = ServiceStep::RollBack { from: service.spec_version, to, author: author() };
-            Ok(vec![Change::Service(service.id, step)])
+            cluster_decide::planning::release::rollback::plan_service(view, service, to, &author(), request.key.bits())
+                .map_err(|it| it.what)
         }
         Operation::ControlUpdate(name, rollout_action) => {
             Ok(rollout_action_changes(view.service_by_name(name).ok_or("there is no such service")?, *rollout_action))
@@ -196,18 +196,18 @@ fn create_network(view: &View, id: NetworkId, spec: &NetworkSpec) -> Result<Vec<
 }
 
 /// Returns the changes for a rollout action. HTTP requests are not simulated, so canaries under
-/// analysis get statistics that match the action: good, bad or insufficient.
+/// analysis get the result that matches the action: good, bad or undecided.
 fn rollout_action_changes(service: &Service, rollout_action: RolloutAction) -> Vec<Change> {
-    if !service.awaits_canary_analysis() {
-        return vec![Change::Service(service.id, ServiceStep::Control(service.spec_version, rollout_action))];
-    }
-    let answers = |errors| ResponseStats { statuses: [0, 5_000, 0, 0, errors], ..ResponseStats::default() };
-    let new = match rollout_action {
-        RolloutAction::Promote => answers(0),
-        RolloutAction::Pause => answers(500),
-        RolloutAction::Resume => ResponseStats::default(),
+    let (target, verdict) = (service.spec_version, "analyzed".to_owned());
+    let step = match service.update.clone().filter(|_| service.awaits_canary_analysis()) {
+        None => ServiceStep::Control(target, rollout_action),
+        Some(update) if rollout_action == RolloutAction::Pause => {
+            let fault = Fault { kind: FaultKind::Analysis, reason: verdict, output: String::new() };
+            ServiceStep::Update(cluster_types::UpdateStatus { fault: Some(Box::new(fault)), ..update })
+        }
+        Some(_) => ServiceStep::Judge { target, verdict, promotes: rollout_action == RolloutAction::Promote },
     };
-    canary::analyze(service, &canary::CanaryComparison { new, old: answers(0) }, std::time::Duration::ZERO)
+    vec![Change::Service(service.id, step)]
 }
 
 fn stop(view: &View, name: &str) -> Option<Change> {

@@ -66,7 +66,7 @@ impl Manager {
             measurements: cluster_decide::base::measurements::Measurements {
                 since: leader.listening_since(now),
                 heard: Some(leader.last_contacts().into()),
-                memory: None,
+                ..Default::default()
             },
         };
         let seed = context.chance.next_u64();
@@ -77,7 +77,7 @@ impl Manager {
         for note in &plan.notes {
             context.log(&format!("plan: {}: {}", note.about, note.text));
         }
-        if plan.changes.is_empty() {
+        if plan.changes.is_empty() && plan.transactions.is_empty() {
             leader.deciding = LoopState::Idle(plan.carry);
             let sleep = plan.wake_at.map_or(POLL_INTERVAL_MS, |at| millis(at, now)).min(POLL_INTERVAL_MS);
             let at = context.now + sleep.max(1);
@@ -85,13 +85,20 @@ impl Manager {
             context.queue.push(at, Event::Decide { manager: self.id, life: self.life, lead });
             return;
         }
-        self.propose_plan(plan.changes, plan.carry, now, context);
+        self.propose_plan((plan.changes, plan.transactions), plan.carry, now, context);
     }
 
-    fn propose_plan(&mut self, changes: Vec<Change>, carry: Dirty, now: Timestamp, context: &mut Context) {
+    fn propose_plan(
+        &mut self,
+        (changes, transactions): (Vec<Change>, Vec<Vec<Change>>),
+        carry: Dirty,
+        now: Timestamp,
+        context: &mut Context,
+    ) {
         let mut entries = BTreeSet::new();
-        for changes in EntryBatches::split(changes).entries {
-            let entry = Entry { request: context.chance.id(), at: now, mode: EntryMode::Each, changes };
+        let batches = EntryBatches::split(changes).entries.into_iter().map(|changes| (EntryMode::Each, changes));
+        for (mode, changes) in batches.chain(transactions.into_iter().map(|changes| (EntryMode::Atomic, changes))) {
+            let entry = Entry { request: context.chance.id(), at: now, mode, changes };
             if let Some(index) = self.propose(entry, context) {
                 entries.insert(index);
             }

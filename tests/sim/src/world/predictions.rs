@@ -1,6 +1,6 @@
 //! Compares what `what-if lose` predicts with what happens when the simulated host loses power.
 
-use cluster_decide::planning::what_if::{Layout, Scenario, predict};
+use cluster_decide::predictions::what_if::{Layout, Scenario, predict};
 use cluster_seeds::{Config, SeededRng};
 use cluster_types::{Mount, MountKind, NodeLossPolicy, ServiceMode, ServiceSpec, VolumeMount};
 

@@ -262,6 +262,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cluster-sim", &["cluster-seeds", "cluster-types", "cluster-state", "cluster-decide", "cluster-task"]),
     // This simulator is separate, so that the other one can be built without openraft.
     ("cluster-sim-raft", &["cluster-seeds", "cluster-decide", "cluster-types", "cluster-state", "cluster-raft"]),
+    ("cluster-sim-releases", &["cluster-seeds", "cluster-types", "cluster-state", "cluster-decide"]),
     ("cluster-sim-standby", &["cluster-seeds", "cluster-types", "cluster-fencing"]),
 ];
 

@@ -27,8 +27,10 @@ const MANAGER_LAYERS: &[&[&str]] = &[
 /// The modules of `manager/decide`, in the same way.
 const DECIDE_LAYERS: &[&[&str]] = &[
     &["reports"],
-    &["planning"],
+    &["predictions"],
     &["pass"],
+    &["judge"],
+    &["planning"],
     &["services", "nodes", "networking"],
     &["storage"],
     &["schedule", "validate"],
@@ -37,7 +39,8 @@ const DECIDE_LAYERS: &[&[&str]] = &[
 ];
 
 /// The modules of `manager/decide` that only group others.
-const DECIDE_SUBJECTS: [&str; 8] = ["reports", "planning", "services", "nodes", "networking", "storage", "queries", "base"];
+const DECIDE_SUBJECTS: [&str; 10] =
+    ["reports", "predictions", "judge", "planning", "services", "nodes", "networking", "storage", "queries", "base"];
 
 #[test]
 fn manager_modules_use_only_lower_layers() {

@@ -127,6 +127,7 @@ fn has_same_view(before: &Service, after: &Service) -> bool {
         && before.spec.ports == after.spec.ports
         && before.spec.routes == after.spec.routes
         && hold(before) == hold(after)
+        && before.spec.release_policy().is_some() == after.spec.release_policy().is_some()
         && wanted_count(&before.spec) == wanted_count(&after.spec)
         && before.spec.compose() == after.spec.compose()
         && (after.spec.compose().is_none() || before.spec.mode == after.spec.mode)
@@ -135,7 +136,8 @@ fn has_same_view(before: &Service, after: &Service) -> bool {
 
 /// Returns the fields that determine which tasks an unproven update keeps from traffic.
 fn hold(service: &Service) -> impl PartialEq + use<> {
-    crate::queries::unproven::update(service).map(|update| (update.base, update.target, service.spec_version))
+    crate::queries::unproven::update(service)
+        .map(|update| (update.base, update.target, service.spec_version, update.state, update.has_answered))
 }
 
 /// Returns the fields that determine the revision and canary data sent to routers.

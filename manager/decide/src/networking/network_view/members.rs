@@ -19,8 +19,7 @@ use crate::queries::unproven;
 /// while they serve traffic.
 const MAX_MEMBERS: usize = 64;
 
-/// The tasks of a service that can be found by name. Empty for services that are not from a Compose
-/// file.
+/// The tasks of a service that can be found by name. Empty for services that behave as in Swarm.
 pub(super) struct Members<'v> {
     tasks: Vec<&'v Arc<Task>>,
     current: BTreeMap<SlotKey, TaskId>,
@@ -28,9 +27,9 @@ pub(super) struct Members<'v> {
 
 impl<'v> Members<'v> {
     pub(super) fn of(view: &'v View, service: &Service) -> Self {
-        let mut tasks: Vec<&Arc<Task>> = match service.spec.compose() {
-            Some(_) => view.tasks_of_service(service.id).filter(|task| is_member(task)).collect(),
-            None => Vec::new(),
+        let mut tasks: Vec<&Arc<Task>> = match service.spec.compose().is_some() || service.spec.release_policy().is_some() {
+            true => view.tasks_of_service(service.id).filter(|task| is_member(task)).collect(),
+            false => Vec::new(),
         };
         // The last task of a slot becomes its current one. That is the oldest task that serves
         // traffic, or else the newest task. A task on a node that is not ready loses to any other.
@@ -47,7 +46,7 @@ impl<'v> Members<'v> {
     pub(super) fn is_on_probation(&self, view: &View, task: &Task) -> bool {
         let current = self.current.get(&SlotKey::of(task)).and_then(|id| view.task(*id));
         current.is_some_and(|current| seniority(current) < seniority(task) && takes_traffic(current))
-            && view.spec_of(task).and_then(|spec| spec.compose()).is_some_and(|options| options.has_probation)
+            && view.spec_of(task).is_some_and(|spec| spec.release_policy().is_some())
     }
 
     /// Returns the members in one network.
@@ -81,7 +80,7 @@ fn seniority(task: &Task) -> (Version, Timestamp, TaskId) {
 /// Removes the new tasks of an unproven update from those that take traffic, as long as an old one can take it. This
 /// covers the tasks without a predecessor, such as the replicas that a deploy adds.
 pub(super) fn hold_unproven(view: &View, service: &Service, tasks: &mut Vec<&Task>) {
-    if tasks.iter().any(|task| unproven::is_stand_in(view, service, task)) {
+    if unproven::holds_requests(service) || tasks.iter().any(|task| unproven::is_stand_in(view, service, task)) {
         tasks.retain(|task| !unproven::includes(view, service, task));
     }
 }

@@ -14,7 +14,7 @@ use cluster_types::{
 use super::fabric::node_is_ready;
 use super::members::{Members, hold_unproven, hostname, network_name};
 use super::{is_alive, is_starting, takes_traffic, targets};
-use crate::networking::canary;
+use crate::networking::canary_share;
 use crate::networking::endpoint_groups::{self, group_of_node};
 use crate::queries::targets::Targets;
 
@@ -166,7 +166,7 @@ fn routes(view: &View, service: &Service, list: Vec<Route>) -> Option<RoutesView
     let is_stopped = service.spec.mode.tasks() == Some(0) && !service.spec.starts_on_request();
     let may_sleep = service.spec.starts_on_request() || service.spec.task.container.sleep_after().is_some();
     let is_updating = crate::queries::replacements::is_updating(service);
-    (!list.is_empty()).then(|| RoutesView { list, is_stopped, is_updating, may_sleep, canary: canary::share(view, service) })
+    (!list.is_empty()).then(|| RoutesView { list, is_stopped, is_updating, may_sleep, canary: canary_share::share(view, service) })
 }
 
 /// Groups the tasks that receive traffic by network.

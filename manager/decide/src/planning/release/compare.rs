@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use cluster_types::ServiceSpec;
 
-use crate::planning::preview::changes;
+use crate::planning::fields::changes;
 use crate::planning::stack::StepAction;
 
 type Specs = BTreeMap<String, Arc<ServiceSpec>>;

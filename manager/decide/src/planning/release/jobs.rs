@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Change, DesiredState, JobRun, ObjectKey, Service, ServiceMode, ServiceSpec, ServiceState, Task, TaskState};
+use cluster_types::{Change, DesiredState, ObjectKey, Service, ServiceMode, ServiceSpec, ServiceState, Task, TaskState};
 
 use super::Refusal;
 use crate::base::node_loss::is_lost;
 use crate::base::stale::needs_restart;
 use crate::planning::stack::Plan;
-use crate::queries::releases;
+use crate::queries::lifecycle;
 use crate::queries::replacements::is_migration;
 use crate::services::counts;
 use crate::validate;
@@ -35,17 +35,9 @@ pub(super) fn keep_completed(view: &View, stack: &str, spec: &mut Arc<ServiceSpe
     }
 }
 
-/// Returns whether an attempt of a job such as a migration is under way. A job that may be a server does not count
-/// until one of its runs has completed.
+/// Returns whether an attempt of a job such as a migration is under way.
 pub(super) fn is_at_work(view: &View, service: &Service) -> bool {
-    let spec = &service.spec;
-    let last = cluster_types::stack_of(&spec.labels).and_then(|stack| releases::latest(view, stack));
-    let has_exited = service.job.iter().flat_map(|job| &job.runs).any(|run| run.outcome == JobRun::COMPLETED);
-    let may_never_exit = !has_exited && last.is_some_and(|(_, release)| release.traits.background.contains(&spec.name));
-    spec.mode.is_job()
-        && spec.schedule.is_none()
-        && !may_never_exit
-        && view.tasks_of_service(service.id).any(|task| may_be_running(view, task))
+    lifecycle::must_finish(view, service) && view.tasks_of_service(service.id).any(|task| may_be_running(view, task))
 }
 
 /// A node starts a container before it reports that, so a task counts from the moment at which it may start.

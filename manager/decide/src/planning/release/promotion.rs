@@ -11,7 +11,7 @@ use cluster_types::{Author, Change, ImageRef, NamedKind, Object, ObjectKey, Serv
 
 use super::{NewRelease, PlannedRelease, Refusal, check_no_job_is_stopped};
 use crate::base::stack_objects::belongs_to;
-use crate::planning::preview::changes;
+use crate::planning::fields::changes;
 use crate::planning::stack::{PlanStep, StackSpec, StepAction};
 use crate::queries::releases;
 use crate::services::autoscale::keep_count;
@@ -31,7 +31,11 @@ pub fn source<'v>(view: &'v View, stack: &str, number: u64) -> Result<&'v Releas
     if release.result.state == ReleaseState::Succeeded {
         return if number == 0 { check_running(view, release).map(|()| release) } else { Ok(release) };
     }
-    let what = format!("release {} of {stack} cannot be promoted, because its result is `{}`", release.number, release.result.state.word());
+    let what = format!(
+        "release {} of {stack} cannot be promoted, because its result is `{}`",
+        release.number,
+        release.result.state.outcome().word()
+    );
     Err(Refusal::new(what, format!("choose one that has succeeded with --from {stack}@NUMBER; see: cluster history -p {stack}")))
 }
 

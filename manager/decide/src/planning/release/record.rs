@@ -6,13 +6,14 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::release::{Origin, Release, ReleaseResult, ReleaseState, ReleaseStep, Traits};
 use cluster_types::{
-    Author, Change, IdStream, JobStatus, Meta, Named, NamedContent, NamedId, NamedStep, Object, ObjectKey, Service, Timestamp, stack_of,
+    Author, Change, IdStream, JobStatus, Lifecycle, Meta, Named, NamedContent, NamedId, NamedStep, Object, ObjectKey, Service, stack_of,
 };
 
+use super::NewRelease;
 use super::jobs::has_completed;
-use super::{NewRelease, progress};
+use super::members::{self, Member};
 use crate::base::stack_objects::belongs_to;
-use crate::planning::stack::{Plan, StackService, StackSpec};
+use crate::planning::stack::{Plan, StackSpec};
 use crate::queries::releases::{self, Stored};
 
 /// Returns the traits after a deploy. The services that it leaves alone keep theirs.
@@ -20,15 +21,11 @@ use crate::queries::releases::{self, Stored};
 pub fn of_deploy(view: &View, desired: &StackSpec, public_variables: BTreeSet<String>) -> Traits {
     let earlier = releases::latest(view, &desired.name).map(|(_, release)| release.traits.clone()).unwrap_or_default();
     let specs = || desired.services.iter().map(|service| &service.spec);
-    let merge = |earlier: BTreeSet<String>, has: fn(&StackService) -> bool| {
-        let is_kept =
-            |name: &String| specs().all(|spec| spec.name != *name) && view.service_by_name(name).is_some_and(|it| desired.keeps(it));
-        earlier.into_iter().filter(is_kept).chain(desired.services.iter().filter(|it| has(it)).map(|it| it.spec.name.clone())).collect()
-    };
+    let is_kept = |name: &String| specs().all(|spec| spec.name != *name) && view.service_by_name(name).is_some_and(|it| desired.keeps(it));
+    let background = desired.services.iter().filter(|it| it.is_background).map(|it| (it.spec.name.clone(), Lifecycle::Background));
     let is_set = |name: &String| specs().flat_map(|spec| &spec.task.container.env).any(|it| it.split('=').next() == Some(name));
     Traits {
-        own_updates: merge(earlier.own_updates, |service| !service.has_default_update),
-        background: merge(earlier.background, |service| service.is_background),
+        lifecycles: earlier.lifecycles.into_iter().filter(|(name, _)| is_kept(name)).chain(background).collect(),
         public_variables: earlier
             .public_variables
             .into_iter()
@@ -43,18 +40,18 @@ pub fn of_deploy(view: &View, desired: &StackSpec, public_variables: BTreeSet<St
 /// changes, unless the stack has no release yet. A stack without services has no releases.
 ///
 /// The variables for previews belong to no stack. A plan that changes them makes a release of each preview that it updates.
-pub fn record(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, author: &Author, (now, seed): (Timestamp, u128)) -> Option<u64> {
+pub fn record(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, author: &Author, seed: u128) -> Option<u64> {
     let others =
         BTreeSet::from_iter(plan.services().filter_map(|it| stack_of(&it.spec.labels)).filter(|it| *it != stack).map(str::to_owned));
     let mut seeds = IdStream::new(4, seed);
     for (other, (_, last)) in others.iter().filter_map(|other| Some((other, releases::latest(view, other)?))) {
         let new = NewRelease { traits: last.traits.clone(), commit: last.commit.clone(), ..new.clone() };
-        record_one(view, other, plan, &new, author, (now, seeds.next_id::<NamedId>().bits()));
+        record_one(view, other, plan, &new, author, seeds.next_id::<NamedId>().bits());
     }
-    record_one(view, stack, plan, new, author, (now, seed))
+    record_one(view, stack, plan, new, author, seed)
 }
 
-fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, author: &Author, (now, seed): (Timestamp, u128)) -> Option<u64> {
+fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, author: &Author, seed: u128) -> Option<u64> {
     let written = Vec::from_iter(plan.services().filter(|service| belongs_to(service, stack)).map(|it| it.spec.name.clone()));
     let before = Vec::from_iter(view.services().filter(|service| belongs_to(service, stack)));
     let is_touched = |service: &Service| plan.changes.iter().any(|change| change.key() == ObjectKey::Service(service.id));
@@ -65,7 +62,7 @@ fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, autho
     if let Some(last) = earlier.last().filter(|_| is_emptied) {
         plan.changes.extend(super::sign_on::revocations_at_removal(view, *last));
     }
-    let mut first = if before.is_empty() || is_emptied { earlier.drain(..).map(|(named, _)| remove(named)).collect() } else { Vec::new() };
+    let mut first = if before.is_empty() || is_emptied { earlier.drain(..).map(|(named, _)| removal(named)).collect() } else { Vec::new() };
     if is_emptied || touched.is_empty() && !earlier.is_empty() {
         plan.changes.extend(first);
         if let Some(change) = update_inputs(&earlier, new) {
@@ -75,12 +72,12 @@ fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, autho
         return None;
     }
     let last = earlier.last().copied();
-    let ending = last.and_then(|last| Some((last, ending(view, last, now)?)));
+    let ending = last.and_then(|last| Some((last, ending(view, last)?)));
     let state = ending.as_ref().map(|(_, result)| result.state).or(last.map(|(_, release)| release.result.state));
     let has_worked = |(_, release): &Stored<'_>| release.may_undo || release.result.state == ReleaseState::Succeeded;
     let has_fallback = !before.is_empty() && (last.is_none() || state == Some(ReleaseState::Succeeded) || earlier.iter().any(has_worked));
     let is_running = |service: &&&Arc<Service>| service.job.as_ref().is_some_and(JobStatus::is_running);
-    let background = last.map_or(&new.traits.background, |(_, release)| &release.traits.background);
+    let traits = last.map_or(&new.traits, |(_, release)| &release.traits);
     let previous = last.zip(state).map(|(last, state)| (last.0.id, unproven(last.1, state, &touched)));
     let is_replaced = |name: &String| touched.contains(name) && previous.as_ref().is_none_or(|(_, unproven)| !unproven.contains(name));
     let completed = before.iter().filter(|it| has_completed(view, it)).map(|it| it.spec.name.clone()).filter(is_replaced).collect();
@@ -92,17 +89,19 @@ fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, autho
         commit: new.commit.clone(),
         traits: new.traits.clone(),
         may_undo: new.may_undo && has_fallback,
-        interrupted: before.iter().filter(is_running).map(|it| it.spec.name.clone()).filter(|name| background.contains(name)).collect(),
+        interrupted: before.iter().filter(is_running).map(|it| it.spec.name.clone()).filter(|name| traits.is_background(name)).collect(),
+        newest_deploy: last.and_then(|(_, release)| release.newest_deploy),
         ..Release::default()
     };
     let (id, number) = (id_of(seed), release.number);
     let (name, content) = (Release::object_name(stack, number), NamedContent::Release(Box::new(release)));
     let named = Named { meta: Meta::default(), id, name, labels: [].into(), author: author.clone(), content };
     let step = |step| Change::Named(id, NamedStep::Release(step));
-    first.extend(ending.map(|(last, result)| decide(last, result)));
+    first.extend(ending.map(|(last, result)| decision(last, result)));
     first.extend([Change::Create(Object::Named(Arc::new(named))), step(ReleaseStep::Begin)]);
     plan.changes.splice(0..0, first);
     plan.changes.push(step(ReleaseStep::Record { previous }));
+    plan.changes.extend(matches!(new.origin, Origin::Deploy | Origin::Promotion(..)).then(|| step(ReleaseStep::Queue)));
     plan.changes.extend(expired(view, &earlier));
     Some(number)
 }
@@ -124,12 +123,13 @@ pub fn id_of(seed: u128) -> NamedId {
 }
 
 /// Returns the result of an open release that another one follows.
-fn ending(view: &View, stored: Stored<'_>, now: Timestamp) -> Option<ReleaseResult> {
+fn ending(view: &View, stored: Stored<'_>) -> Option<ReleaseResult> {
+    let serves = || members::forward(stored.1, |name| view.service_by_name(name).cloned()).iter().all(|(_, it)| *it == Member::Serving);
     let result = stored.1.result.clone();
     match result.state {
-        ReleaseState::InProgress if progress::is_up(view, stored, now) => Some(ReleaseResult { state: ReleaseState::Succeeded, ..result }),
+        ReleaseState::InProgress if serves() => Some(ReleaseResult { state: ReleaseState::Succeeded, ..result }),
         ReleaseState::InProgress => {
-            let reason = format!("release {} began before this one had a result", stored.1.number + 1);
+            let reason = format!("release {} replaced it before it had served", stored.1.number + 1);
             Some(ReleaseResult { state: ReleaseState::Superseded, reason, ..result })
         }
         ReleaseState::Undoing => Some(ReleaseResult { state: ReleaseState::Undone, ..result }),
@@ -151,14 +151,15 @@ fn unproven(previous: &Release, state: ReleaseState, touched: &BTreeSet<String>)
 fn expired(view: &View, earlier: &[Stored<'_>]) -> Vec<Change> {
     let count = (earlier.len() + 1).saturating_sub(releases::kept_count(view) as usize);
     let good = earlier.iter().rposition(|(_, release)| matches!(release.result.state, ReleaseState::Succeeded));
-    earlier.iter().enumerate().take(count).filter(|(place, _)| Some(*place) != good).map(|(_, (named, _))| remove(named)).collect()
+    earlier.iter().enumerate().take(count).filter(|(place, _)| Some(*place) != good).map(|(_, (named, _))| removal(named)).collect()
 }
 
-pub(super) fn remove(named: &Named) -> Change {
+/// Returns the change that removes a release.
+pub(crate) fn removal(named: &Named) -> Change {
     Change::Remove { key: ObjectKey::Named(named.id), expect: None }
 }
 
 /// Returns the change that sets the result of a release, unless another one has done so first.
-pub(super) fn decide((named, release): Stored<'_>, result: ReleaseResult) -> Change {
+pub(crate) fn decision((named, release): Stored<'_>, result: ReleaseResult) -> Change {
     Change::Named(named.id, NamedStep::Release(ReleaseStep::Decide { decided: release.decided, result }))
 }

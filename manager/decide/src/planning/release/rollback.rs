@@ -1,4 +1,4 @@
-//! Plans the rollback of a whole stack that a user asks for.
+//! Plans the rollback of a whole stack that a user asks for, and that of a single service.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -8,7 +8,7 @@ use cluster_types::compose::upload::{is_upload_volume, request_overwrite};
 use cluster_types::privileges::DASHBOARD_STACK;
 use cluster_types::release::{Origin, Release, ReleaseState};
 use cluster_types::volume::is_node_local;
-use cluster_types::{Author, FileKind, Mount, MountKind, NamedKind, ServiceSpec, Timestamp};
+use cluster_types::{Author, Change, FileKind, Mount, MountKind, NamedKind, Service, ServiceSpec, Timestamp, Version, stack_of};
 
 use super::jobs::{check_no_job_is_stopped, keep_completed, stopped_runs};
 use super::{NewRelease, PlannedRelease, Refusal, rescaled_by};
@@ -44,6 +44,39 @@ pub fn check_service(current: &ServiceSpec, earlier: &ServiceSpec) -> Result<(),
     if is_dashboard && current.task.container.values != earlier.task.container.values { Err(revoked_settings()) } else { Ok(()) }
 }
 
+/// Plans the return of one service to the spec with a version. It keeps its number of replicas.
+///
+/// # Errors
+/// The service has that spec already, or something that the spec needs is gone.
+pub fn plan_service(view: &View, service: &Service, to: Version, author: &Author, seed: u128) -> Result<Vec<Change>, Refusal> {
+    let (name, stack) = (&service.spec.name, stack_of(&service.spec.labels).unwrap_or_default());
+    let refusal = |why: String| {
+        Refusal::new(
+            format!("{name} cannot be rolled back: {why}"),
+            format!("choose another revision with --to; see: cluster service history {name}"),
+        )
+    };
+    let earlier = view.spec(service.id, to).ok_or_else(|| refusal(format!("spec version {} is not in its history", to.0)))?;
+    let spec = ServiceSpec { mode: service.spec.mode, ..with_placeholders(view, earlier) };
+    let revision = service.history.iter().find(|revision| revision.spec_version >= to).map(|revision| revision.number);
+    let wanted = Restoration {
+        stack,
+        releases: view.releases_of(stack).map(|(_, release)| release).collect(),
+        specs: [(name.clone(), Some(Arc::new(spec)))].into(),
+        secrets: SecretVersions::Earlier,
+        runs: [name.clone()].into(),
+        rescaled: [name.clone()].into(),
+        is_undo: true,
+        revision: Some(revision.unwrap_or_default()),
+    };
+    let plan = restore(view, &wanted, |_| author.clone(), seed);
+    let plan = plan.map_err(|problems| refusal(Vec::from_iter(problems.iter().map(ToString::to_string)).join("; ")))?;
+    if plan.services().next().is_none() {
+        return Err(refusal(format!("its spec already matches revision {}", revision.unwrap_or_default())));
+    }
+    Ok(plan.changes)
+}
+
 fn revoked_settings() -> Refusal {
     let what = "the dashboard cannot be rolled back, because each publication revokes the credentials in its earlier settings";
     Refusal::new(what.to_owned(), "run `cluster dashboard publish` with the earlier flags".to_owned())
@@ -71,13 +104,13 @@ pub fn plan(view: &View, stack: &str, request: &Rollback, author: &Author, seed:
     specs.values_mut().flatten().filter(|_| !request.runs_jobs).for_each(|spec| keep_completed(view, stack, spec));
     let (sources, now) = &request.overwrite;
     request_overwrite(specs.values_mut().flatten().map(Arc::make_mut), sources, *now).map_err(|[what, fix]| Refusal::new(what, fix))?;
-    let is_server = |name: &&String| holder.traits.background.contains(*name) && last.interrupted.contains(*name);
+    let is_server = |name: &&String| holder.traits.is_background(name) && last.interrupted.contains(*name);
     let runs = specs.keys().filter(|name| request.runs_jobs || is_server(name) || is_serving_job(view, holder, name)).cloned();
     let runs = runs.chain(lost_jobs(view, &specs)).collect();
     let secrets = if request.restores_secrets { SecretVersions::Earlier } else { SecretVersions::Current };
     let later = view.releases_of(stack).map(|(_, it)| it).filter(|it| it.number > request.to.unwrap_or(last.number - 1));
     let rescaled = later.filter(|it| !it.result.state.is_reverted()).flat_map(|it| rescaled_by(view, it)).collect();
-    let wanted = Restoration { release: holder, specs, secrets, runs, rescaled, is_undo: false };
+    let wanted = Restoration { stack, releases: vec![holder], specs, secrets, runs, rescaled, is_undo: false, revision: None };
     let plan = restore(view, &wanted, |_| author.clone(), seed).map_err(|problems| {
         let causes = Vec::from_iter(problems.iter().map(ToString::to_string)).join("; ");
         Refusal::new(format!("{stack} cannot be rolled back: {causes}"), "correct that, or deploy the earlier Compose file".to_owned())
@@ -94,7 +127,8 @@ pub fn plan(view: &View, stack: &str, request: &Rollback, author: &Author, seed:
     let unproven = target.filter(|target| target.result.state != ReleaseState::Succeeded);
     let skips_jobs = !request.runs_jobs && planned.plan.services().any(|service| service.spec.mode.is_job());
     let jobs = if skips_jobs { "; its jobs may never have completed, and run only with --run-jobs" } else { "" };
-    let warning = |it: &Release| format!("release {} has never succeeded: its result is `{}`{jobs}", it.number, it.result.state.word());
+    let warning =
+        |it: &Release| format!("release {} has never succeeded: its result is `{}`{jobs}", it.number, it.result.state.outcome().word());
     planned.warnings.extend(unproven.map(warning));
     Ok(planned)
 }
@@ -126,8 +160,7 @@ fn before_last<'v>(view: &'v View, last: &'v Release) -> Result<(&'v Release, Op
 
 /// Returns whether a job that may never exit is running, and so is a server that the rollback must not stop.
 fn is_serving_job(view: &View, release: &Release, name: &str) -> bool {
-    release.traits.background.contains(name)
-        && view.service_by_name(name).and_then(|it| it.job.as_ref()).is_some_and(|job| job.is_running())
+    release.traits.is_background(name) && view.service_by_name(name).and_then(|it| it.job.as_ref()).is_some_and(|job| job.is_running())
 }
 
 /// Returns the jobs that must run although they are restored, because a takeover has lost their runs.
@@ -174,7 +207,7 @@ fn explain(view: &View, wanted: &Restoration<'_>, planned: &mut PlannedRelease) 
         }
         planned.warnings.extend(current.iter().flat_map(|current| other_volumes(&current.spec, spec)));
         let is_downgraded = current.is_some_and(|current| current.spec.task.container.image != spec.task.container.image);
-        if is_downgraded && is_database(view, spec, &wanted.release.services) {
+        if is_downgraded && wanted.releases.iter().any(|release| is_database(view, spec, &release.services)) {
             planned
                 .warnings
                 .push(format!("{name} gets an earlier image, which may be unable to read the data that the current one has written"));

@@ -10,14 +10,14 @@ use cluster_types::{Change, Named, NamedKind, ObjectKey};
 use crate::queries::releases::Stored;
 
 /// Returns the revocations for a release whose services have all settled.
-pub(super) fn revocations(view: &View, stored: Stored<'_>) -> Vec<Change> {
+pub(crate) fn revocations(view: &View, stored: Stored<'_>) -> Vec<Change> {
     let service = view.service_by_name(&format!("{DASHBOARD_STACK}-web"));
     let current = service.and_then(|service| service.spec.labels.get(ISSUING_TOKEN_LABEL));
     current.map(|current| revoke_others(view, stored, current)).unwrap_or_default()
 }
 
 /// Returns the revocations for the last release of a stack that is removed.
-pub(super) fn revocations_at_removal(view: &View, stored: Stored<'_>) -> Vec<Change> {
+pub(crate) fn revocations_at_removal(view: &View, stored: Stored<'_>) -> Vec<Change> {
     revoke_others(view, stored, "")
 }
 

@@ -10,7 +10,7 @@ use cluster_types::*;
 
 use super::rollback::{self, Rollback};
 use super::variables::{self, VariableChange};
-use super::{NewRelease, PlannedRelease, of_deploy, promotion, record, review};
+use super::{NewRelease, PlannedRelease, of_deploy, promotion, record};
 use crate::planning::stack::{self, StackService, StackSpec};
 use crate::testbed::{Testbed, node, spec, with_volume};
 
@@ -32,7 +32,8 @@ pub(crate) fn stack_of_images(stack: &str, images: &[(&str, &str)]) -> StackSpec
         spec.labels.insert(STACK_LABEL.to_owned(), stack.to_owned());
         (*image).clone_into(&mut spec.task.container.image);
         let networks = vec![NamedAttachment { network: format!("{stack}-default"), aliases: Vec::new(), address: None }];
-        StackService { spec, networks, has_default_update: true, ..StackService::default() }
+        spec.release_policy_mut();
+        StackService { spec, networks, ..StackService::default() }
     };
     let labels = [(STACK_LABEL.to_owned(), stack.to_owned())].into();
     let networks = vec![NetworkSpec { name: format!("{stack}-default"), labels, ..NetworkSpec::default() }];
@@ -44,7 +45,7 @@ pub(crate) fn seed(bed: &Testbed) -> u128 {
 }
 
 fn begin(bed: &mut Testbed, stack: &str, mut planned: PlannedRelease) {
-    record(&bed.view(), stack, &mut planned.plan, &planned.release, &Author::default(), (bed.now, seed(bed)));
+    record(&bed.view(), stack, &mut planned.plan, &planned.release, &Author::default(), seed(bed));
     bed.apply(planned.plan.changes);
 }
 
@@ -56,12 +57,11 @@ pub(crate) fn begin_deploy(bed: &mut Testbed, desired: &StackSpec) {
     begin(bed, &desired.name, PlannedRelease { plan, release, ..PlannedRelease::default() });
 }
 
-/// Runs the cluster and the reviews until no release is open.
+/// Runs the cluster until no release is open.
 pub(crate) fn finish(bed: &mut Testbed) {
     for _ in 0..2_000 {
         bed.pass();
         bed.agents();
-        review(&bed.view(), &[].into(), bed.now, seed(bed)).decisions.into_iter().for_each(|decision| bed.apply(decision.changes));
         if bed.view().releases().all(|(_, release)| !release.result.state.is_open()) {
             return;
         }
@@ -129,7 +129,6 @@ fn a_first_release_and_a_service_with_its_own_settings_stay_failed() {
     deploy(&mut bed, &[("a", "broken")]);
     deploy(&mut bed, &[("a", "a:1"), ("b", "b:1")]);
     let mut next = stack_of_images("shop", &[("a", "broken"), ("b", "b:2")]);
-    next.services[0].has_default_update = false;
     (next.services[0].spec.update.failure_action, next.services[0].spec.update.monitor) = (FailureAction::Pause, Duration::from_secs(5));
     begin_deploy(&mut bed, &next);
     finish(&mut bed);
@@ -303,7 +302,6 @@ fn run_for(bed: &mut Testbed, seconds: u32) {
     for _ in 0..seconds * 4 {
         bed.pass();
         bed.agents();
-        review(&bed.view(), &[].into(), bed.now, seed(bed)).decisions.into_iter().for_each(|decision| bed.apply(decision.changes));
         bed.advance(Duration::from_millis(250));
     }
 }

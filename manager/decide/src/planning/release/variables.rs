@@ -12,7 +12,7 @@ use cluster_types::{
 };
 
 use super::{NewRelease, PlannedRelease, Refusal, check_no_job_is_stopped};
-use crate::planning::preview::changes;
+use crate::planning::fields::changes;
 use crate::planning::stack::{PlanStep, StepAction};
 use crate::queries::releases;
 use crate::services::autoscale::keep_count;
@@ -143,9 +143,8 @@ fn update_services(view: &View, versions: &[(NamedId, u64)], author: &Author, pl
         let object = Object::Service(Arc::new(Service::new(old.id, spec, author.clone())));
         planned.plan.changes.push(Change::Update { object, expect: old.meta.version });
         // The earlier version of a migration may be unable to run on the current data.
-        planned
-            .plan
-            .changes
-            .extend(old.is_restored_job().then_some(Change::Service(old.id, ServiceStep::Restored { is_undo: false, runs: false })));
+        planned.plan.changes.extend(
+            old.is_restored_job().then_some(Change::Service(old.id, ServiceStep::Restored { is_undo: false, runs: false, revision: None })),
+        );
     }
 }

@@ -3,9 +3,9 @@
 
 use cluster_state::View;
 use cluster_types::compose::default_hostname;
-use cluster_types::{FailureAction, Mount, MountKind, Service, ServiceSpec, UpdateOrder};
+use cluster_types::{Mount, MountKind, Service, ServiceSpec};
 
-use super::{REQUESTED_REPLICAS_LABEL, StackService, StackSpec, uploads};
+use super::{REQUESTED_REPLICAS_LABEL, StackSpec, uploads};
 use crate::base::stack_objects::belongs_to;
 use crate::queries::adopted_hosts;
 use crate::queries::targets::Targets;
@@ -28,13 +28,14 @@ impl StackSpec {
             let old = view.service_by_name(&service.spec.name).filter(|old| belongs_to(old, &self.name));
             let completed = uploads::complete(view, &mounted, old.map(|old| &*old.spec), &mut service.spec);
             warnings.extend(completed.map_err(|problem| vec![problem])?);
-            choose_update(service);
+            watch_ports(&mut service.spec);
             let completed = adopted_hosts::complete(view, &self.name, &mut service.spec);
             warnings.extend(completed.map_err(|reason| vec![Problem { field: service.spec.name.clone(), reason }])?);
             if let Some(old) = old {
                 keep_hostname(&old.spec, &mut service.spec);
                 keep_bind_sources(&old.spec, &mut service.spec);
                 keep_restored_job(old, &mut service.spec);
+                keep_unwatched_ports(&old.spec, &mut service.spec);
             }
             warnings.extend(crate::storage::volume::rollbacks::removal_warnings(view, old.map(|old| &**old), &service.spec));
         }
@@ -85,21 +86,24 @@ fn of_first_replica(mount: &Mount) -> Option<Mount> {
     volume.is_anonymous().then_some(mount)
 }
 
-/// Makes the updates of a site safe: the new task starts first, must prove itself, and is rolled
-/// back if it fails. Two versions of a service that writes data must not run at once, and its old
-/// version may be unable to read what the new one wrote, so such a service keeps Swarm's defaults.
-fn choose_update(StackService { spec, has_default_update, .. }: &mut StackService) {
-    let is_exposed = !spec.ports.is_empty() || !spec.routes.is_empty();
-    if !*has_default_update || !is_exposed || spec.mode.is_job() || spec.task.container.mounts.iter().any(stores_data) {
-        return;
-    }
-    (spec.update.order, spec.update.failure_action) = (UpdateOrder::StartFirst, FailureAction::Rollback);
-    if spec.rollback == Default::default() {
-        spec.rollback.order = UpdateOrder::StartFirst;
-    }
-    let ports = Targets::of(spec).tcp_ports().collect();
+/// Makes nodes report when a container listens on the targets of its ports and routes. A new container gets no traffic
+/// before that.
+fn watch_ports(spec: &mut ServiceSpec) {
+    let ports = Targets::of(spec).tcp_ports().filter(|_| spec.release_policy().is_some()).collect();
     if let Some(options) = &mut spec.task.container.compose {
-        (options.has_probation, options.traffic_ports) = (true, ports);
+        options.traffic_ports = ports;
+    }
+}
+
+/// Replaces no container merely because its ports are not watched yet.
+fn keep_unwatched_ports(old: &ServiceSpec, new: &mut ServiceSpec) {
+    let mut unwatched = new.clone();
+    unwatched.task.container.compose.iter_mut().for_each(|options| options.traffic_ports.clear());
+    let is_same = |old: &ServiceSpec| {
+        old.task.container.compose == unwatched.task.container.compose && old.task.container.image == new.task.container.image
+    };
+    if is_same(old) && Targets::of(old) == Targets::of(new) {
+        *new = unwatched;
     }
 }
 
@@ -130,9 +134,10 @@ fn keep_bind_sources(old: &ServiceSpec, new: &mut ServiceSpec) {
 
 #[cfg(test)]
 mod tests {
-    use cluster_types::{ComposeOptions, MountOptions, Protocol, PublishMode, PublishedPort, VolumeMount};
+    use cluster_types::{ComposeOptions, MountOptions, Protocol, PublishMode, PublishedPort};
 
     use super::*;
+    use crate::planning::stack::StackService;
     use crate::testbed::spec;
 
     fn service(mounts: &[(MountKind, &str)]) -> StackService {
@@ -146,7 +151,7 @@ mod tests {
             .iter()
             .map(|(kind, target)| Mount { kind: kind.clone(), target: (*target).to_owned(), read_only: false, sharing: Default::default() })
             .collect();
-        StackService { spec, has_default_update: true, ..StackService::default() }
+        StackService { spec, ..StackService::default() }
     }
 
     fn bind(source: &str) -> MountKind {
@@ -158,22 +163,17 @@ mod tests {
     }
 
     #[test]
-    fn only_a_site_that_stores_no_data_and_has_no_settings_starts_first() {
-        let volume = MountKind::Volume(VolumeMount { name: "data".to_owned(), ..VolumeMount::default() });
-        let mut private = service(&[]);
-        private.spec.ports.clear();
-        let services = [
-            service(&[(bind("/etc/localtime"), "/etc/localtime")]),
-            service(&[(volume, "/data")]),
-            service(&[(bind("/srv/data"), "/data")]),
-            StackService { has_default_update: false, ..service(&[]) },
-            private,
-        ];
-        let chosen = services.map(|mut service| {
-            choose_update(&mut service);
-            (service.spec.update.failure_action == FailureAction::Rollback, options(&mut service.spec).has_probation)
+    fn the_ports_of_unchanged_containers_stay_unwatched_until_their_image_changes() {
+        let mut old = service(&[]).spec;
+        old.release_policy_mut();
+        let watched = ["web:1", "web:2"].map(|image| {
+            let (mut old, mut new) = (old.clone(), old.clone());
+            (old.task.container.image, new.task.container.image) = ("web:1".to_owned(), image.to_owned());
+            watch_ports(&mut new);
+            keep_unwatched_ports(&old, &mut new);
+            options(&mut new).traffic_ports.len()
         });
-        assert_eq!(chosen, [(true, true), (false, false), (false, false), (false, false), (false, false)]);
+        assert_eq!(watched, [0, 1]);
     }
 
     #[test]

@@ -1,5 +1,5 @@
-//! Plans the return of services to the specs of a release. Their networks and configs are created again if
-//! they have been removed.
+//! The one way back: plans the return of services to earlier specs, for the judge and for users. Their networks and
+//! configs are created again if they have been removed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -9,7 +9,7 @@ use cluster_types::release::Release;
 use cluster_types::stack::DEPLOY_LABEL;
 use cluster_types::{
     Author, Change, FileKind, FileMount, IdStream, Meta, Named, NamedContent, NamedStep, NetworkAttachment, OBSOLETE_LABEL, Object,
-    ObjectKey, STACK_LABEL, Service, ServiceSpec, ServiceStep, UpdateConfig, VersionedFile, obsolete_in,
+    ObjectKey, STACK_LABEL, Service, ServiceSpec, ServiceStep, UpdateConfig, VersionedFile, obsolete_in, stack_of,
 };
 
 use super::{Plan, StackDraft, StepAction, is_recreated, mode, obsolete};
@@ -31,8 +31,10 @@ pub(crate) enum SecretVersions {
 
 /// A return to earlier specs.
 pub(crate) struct Restoration<'r> {
-    /// The release that holds the specs.
-    pub(crate) release: &'r Release,
+    /// The stack of the services, or the empty text if they belong to none.
+    pub(crate) stack: &'r str,
+    /// The releases that hold the specs, and the networks and configs that those refer to.
+    pub(crate) releases: Vec<&'r Release>,
     /// The spec for each affected service, or `None` if the service is removed.
     pub(crate) specs: BTreeMap<String, Option<Arc<ServiceSpec>>>,
     pub(crate) secrets: SecretVersions,
@@ -42,15 +44,19 @@ pub(crate) struct Restoration<'r> {
     pub(crate) rescaled: BTreeSet<String>,
     /// Whether this undoes a failed release, so that the rollback settings apply.
     pub(crate) is_undo: bool,
+    /// The revision that a single service gets exactly, even if only a restart sets it apart.
+    pub(crate) revision: Option<u64>,
 }
 
 /// Plans a restoration. `author` returns the author of the change to a service.
 pub(crate) fn restore(view: &View, wanted: &Restoration<'_>, author: impl Fn(&str) -> Author, seed: u128) -> Result<Plan, Vec<Problem>> {
-    let stack = &wanted.release.stack;
+    let stack = wanted.stack;
     let mut draft = StackDraft::new(view, stack, IdStream::new(0, seed));
     for (name, spec) in &wanted.specs {
         match view.service_by_name(name) {
-            Some(other) if !belongs_to(other, stack) => draft.problem(name, "a service outside the stack has this name now".to_owned()),
+            Some(other) if stack_of(&other.spec.labels).unwrap_or_default() != stack => {
+                draft.problem(name, "a service outside the stack has this name now".to_owned())
+            }
             Some(old) if spec.as_ref().is_none_or(|spec| is_recreated(&old.spec, spec)) => {
                 draft.push(Change::Remove { key: ObjectKey::Service(old.id), expect: None }, name.clone(), StepAction::Remove);
             }
@@ -71,7 +77,10 @@ pub(crate) fn restore(view: &View, wanted: &Restoration<'_>, author: impl Fn(&st
     let marked = candidates(&after).filter(|object| labels(object).and_then(obsolete_in) == Some(stack) && is_needed(object));
     draft.plan.changes.extend(marked.filter_map(|object| obsolete::relabel(&object, false)));
     let mark = |it: &Arc<Service>| {
-        Change::Service(it.id, ServiceStep::Restored { is_undo: wanted.is_undo, runs: wanted.runs.contains(&it.spec.name) })
+        Change::Service(
+            it.id,
+            ServiceStep::Restored { is_undo: wanted.is_undo, runs: wanted.runs.contains(&it.spec.name), revision: wanted.revision },
+        )
     };
     draft.plan.changes.extend(restored.iter().map(mark));
     let replaced = restored.iter().filter_map(|it| view.service(it.id));
@@ -83,18 +92,18 @@ impl StackDraft<'_> {
     fn restore_service(&mut self, wanted: &Restoration<'_>, earlier: &ServiceSpec, author: &Author) {
         let (old, mut spec) = (self.state.view().service_by_name(&earlier.name).cloned(), earlier.clone());
         for attachment in &mut spec.task.networks {
-            self.restore_network(wanted.release, attachment);
+            self.restore_network(&wanted.releases, attachment);
         }
         for mount in &mut spec.task.container.values {
             let found = match mount.kind {
-                FileKind::Config => self.restore_config(wanted.release, mount, author),
+                FileKind::Config => self.restore_config(&wanted.releases, mount, author),
                 FileKind::Secret => self.choose_secret(wanted, &earlier.name, mount),
             };
             if found.is_none() {
                 self.problem(&earlier.name, missing_file_reason(mount));
             }
         }
-        if let Some(old) = &old {
+        if let Some(old) = old.as_ref().filter(|_| wanted.revision.is_none()) {
             if !wanted.rescaled.contains(&spec.name) {
                 spec.mode = mode(&old.spec, &spec);
             }
@@ -110,21 +119,23 @@ impl StackDraft<'_> {
     }
 
     /// Leaves the attachment unchanged if its network is unknown, which the validation reports.
-    fn restore_network(&mut self, release: &Release, attachment: &mut NetworkAttachment) {
+    fn restore_network(&mut self, releases: &[&Release], attachment: &mut NetworkAttachment) {
         let is_removed = self.state.view().network(attachment.network).is_none();
-        let Some((_, spec)) = release.networks.iter().find(|(id, _)| is_removed && *id == attachment.network) else { return };
+        let Some((_, spec)) = releases.iter().flat_map(|it| &it.networks).find(|(id, _)| is_removed && *id == attachment.network) else {
+            return;
+        };
         let mut spec = spec.clone();
         spec.labels.remove(OBSOLETE_LABEL);
         self.network(&spec);
         attachment.network = self.state.view().network_by_name(&spec.name).map_or(attachment.network, |network| network.id);
     }
 
-    fn restore_config(&mut self, release: &Release, mount: &mut FileMount, author: &Author) -> Option<()> {
+    fn restore_config(&mut self, releases: &[&Release], mount: &mut FileMount, author: &Author) -> Option<()> {
         let view = self.state.view();
         if view.named(mount.object).and_then(|named| named.content.values()?.version(mount.number)).is_some() {
             return Some(());
         }
-        let kept = release.configs.iter().find(|kept| (kept.object, kept.number) == (mount.object, mount.number))?;
+        let kept = releases.iter().flat_map(|it| &it.configs).find(|kept| (kept.object, kept.number) == (mount.object, mount.number))?;
         let known = view.named_by_name(FileKind::Config.into(), &mount.name);
         let same = known.and_then(|named| named.content.values()?.versions.iter().rfind(|version| version.data == kept.data));
         mount.object = known.map_or_else(|| self.ids.next_id(), |named| named.id);
@@ -151,12 +162,8 @@ impl StackDraft<'_> {
         let named = view.named(mount.object).or_else(|| view.named_by_name(FileKind::Secret.into(), &mount.name))?;
         let version_in = |spec: &ServiceSpec| spec.task.container.values.iter().find(|it| it.object == named.id).map(|it| it.number);
         let mounted = view.service_by_name(service).and_then(|service| version_in(&service.spec));
-        // The automatic rollback of the service itself may have returned it to the earlier version already.
-        let rotated = view.service_by_name(service).zip(wanted.release.changed.get(service)).and_then(|(it, changed)| {
-            let later = it.history.iter().filter(|revision| revision.spec_version >= changed.since);
-            let newest = later.filter_map(|revision| version_in(view.spec(it.id, revision.spec_version)?)).max();
-            newest.filter(|_| newest > wanted.release.services.get(service).and_then(|spec| version_in(spec)))
-        });
+        let released = wanted.releases.last().and_then(|release| version_in(release.services.get(service)?));
+        let rotated = mounted.filter(|_| mounted > released);
         let kept = match wanted.secrets {
             SecretVersions::Unrotated if rotated.is_some() => rotated,
             SecretVersions::Earlier | SecretVersions::Unrotated if named.id == mount.object => Some(mount.number),

@@ -10,6 +10,7 @@ use cluster_types::{Availability, Node, NodeState, Task, TaskState, Timestamp};
 use super::condition::{Condition, minutes};
 use super::readings::{NodeReading, Readings};
 use crate::base::age::age;
+use crate::base::measurements::DiskPressure;
 
 pub(super) fn conditions(view: &View, readings: &Readings, now: Timestamp) -> Vec<Condition> {
     let mut all = Vec::new();
@@ -84,6 +85,20 @@ fn percent((used, total): (u64, u64)) -> u128 {
     if total == 0 { 0 } else { (u128::from(used) * 100).div_ceil(total.into()) }
 }
 
+/// Returns the nodes whose disks the diagnosis calls critical.
+#[must_use]
+pub fn disk_pressures(view: &View, readings: &Readings) -> std::collections::BTreeMap<cluster_types::NodeId, DiskPressure> {
+    const EXHAUSTED_BYTES: u64 = 64 << 20;
+    let pressure = |NodeReading { disk, inodes, .. }: NodeReading| {
+        let is_exhausted = disk.1.saturating_sub(disk.0) < EXHAUSTED_BYTES || percent(inodes) >= 100;
+        let pressure = if is_exhausted { DiskPressure::Exhausted } else { DiskPressure::Critical };
+        (percent(disk).max(percent(inodes)) > CRITICAL_DISK_PERCENT).then_some(pressure)
+    };
+    view.nodes().filter_map(|node| Some((node.id, pressure(readings.node(node.id)?)?))).collect()
+}
+
+const CRITICAL_DISK_PERCENT: u128 = 95;
+
 fn disk(node: &Node, NodeReading { disk, inodes, .. }: NodeReading) -> Vec<Condition> {
     let (name, fullest) = (&node.description.hostname, percent(disk).max(percent(inodes)));
     if fullest <= 85 {
@@ -95,7 +110,7 @@ fn disk(node: &Node, NodeReading { disk, inodes, .. }: NodeReading) -> Vec<Condi
     };
     let free = format!("{} of {} are free", format_bytes(disk.1.saturating_sub(disk.0)), format_bytes(disk.1));
     let warning = about_disk(node, Rule::DiskFull, summary).details([free]).after(minutes(10));
-    (fullest > 95).then(|| warning.clone().critical().after(minutes(5))).into_iter().chain([warning]).collect()
+    (fullest > CRITICAL_DISK_PERCENT).then(|| warning.clone().critical().after(minutes(5))).into_iter().chain([warning]).collect()
 }
 
 fn filling(node: &Node, readings: &Readings, now: Timestamp) -> Option<Condition> {

@@ -98,6 +98,8 @@ pub struct StalledCommand {
 /// The recent measurements.
 #[derive(Debug, Clone, Default)]
 pub struct Readings {
+    /// The nodes whose disks were critically full in the last sample.
+    pub disk_pressures: std::sync::Arc<BTreeMap<NodeId, crate::base::measurements::DiskPressure>>,
     /// Why the leader cannot write its history, if it cannot.
     pub history_failure: Option<String>,
     /// The offsets of the nodes' clocks from the cluster's time.

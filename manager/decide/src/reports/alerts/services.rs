@@ -12,6 +12,7 @@ use cluster_types::{ONE_OFF_LABEL, Revision, Service, Timestamp, stack_of};
 use super::condition::{Condition, minutes};
 use super::readings::{RESPONSE_WINDOW, Readings};
 use super::snapshot;
+use crate::queries::releases::{self, Stored};
 
 /// Returns the conditions of the stacks with the most requests first, so that production precedes staging.
 pub(super) fn conditions(view: &View, readings: &Readings, now: Timestamp) -> Vec<Condition> {
@@ -24,7 +25,19 @@ pub(super) fn conditions(view: &View, readings: &Readings, now: Timestamp) -> Ve
     let is_temporary = |service: &Service| service.spec.is_internal() || service.spec.labels.contains_key(ONE_OFF_LABEL);
     let mut services = Vec::from_iter(snapshot.services.iter().filter(|facts| !is_temporary(&facts.service)));
     services.sort_by_cached_key(|facts| Reverse(requests.get(&stack_of(&facts.service.spec.labels)).copied()));
-    services.into_iter().flat_map(|facts| of_service(view, facts, &diagnose(&snapshot, facts, &Focus::Service))).collect()
+    let of_services = services.into_iter().flat_map(|facts| of_service(view, facts, &diagnose(&snapshot, facts, &Focus::Service)));
+    of_services.chain(releases::all_latest(view).into_iter().filter_map(|stored| undone_release(view, stored, now))).collect()
+}
+
+/// Describes a release that was undone after it had succeeded, if no update of the failed service shows that. It was
+/// a job, or the undoing has removed it.
+fn undone_release(view: &View, (named, release): Stored<'_>, now: Timestamp) -> Option<Condition> {
+    let (result, stack, number) = (&release.result, &release.stack, release.number);
+    let is_shown = view.service_by_name(&result.service).is_some_and(|service| !service.spec.mode.is_job());
+    let is_news = result.had_succeeded && result.state.has_returned() && now.since(named.meta.updated) < minutes(10);
+    let summary = format!("release {number} of {stack} was undone, because {} failed", result.service);
+    let condition = Condition::new(Rule::UpdateFailed, ("service", &result.service), summary).details([result.reason.clone()]);
+    (is_news && !is_shown).then(|| condition.output(&result.output).next(format!("cluster history -p {stack} {number}")))
 }
 
 fn of_service(view: &View, facts: &ServiceFacts, diagnosis: &Diagnosis) -> Vec<Condition> {

@@ -72,7 +72,11 @@ pub(super) fn with_suspected_release(mut finding: Finding, view: &View, service:
     let Some((later_releases, release)) = found else { return finding };
     let Revision { number, at, author, .. } = release.revision;
     let update = service.update.as_ref().filter(|update| later_releases == 0 && update.started >= *at);
-    let has_worked = update.map_or(Some(*at), |update| update.completed).is_some_and(|since| record.proven > since.plus(PROOF_TIME));
+    // A new leader has no record of the route, but the judge would have undone a release that fails from the start.
+    let is_cleared =
+        service.current_judgment().is_some_and(|judgment| judgment.verdict.serves()) && service.spec.release_policy().is_some();
+    let worked_until = if is_cleared { record.proven.max(record.onset) } else { record.proven };
+    let has_worked = update.map_or(Some(*at), |update| update.completed).is_some_and(|since| worked_until > since.plus(PROOF_TIME));
     let message = if author.message.is_empty() { String::new() } else { format!(" ({})", author.message) };
     let proof = if has_worked { ", and worked at first" } else { "" };
     finding.evidence.push(format!("Revision {number}{message} was deployed {} ago by {}{proof}.", age(*at, now), author.by));

@@ -322,7 +322,7 @@ impl Watched {
         spec.labels.insert(stack::DEPLOY_LABEL.to_owned(), deploy.to_string());
         let update = Change::Update { expect: changed.meta.version, object: Object::Service(changed.into()) };
         let mut plan = crate::planning::stack::Plan { changes: vec![update], ..Default::default() };
-        record(&self.bed.view(), "shop", &mut plan, &NewRelease::default(), &author, (self.bed.now, u128::from(view.index().0) << 64));
+        record(&self.bed.view(), "shop", &mut plan, &NewRelease::default(), &author, u128::from(view.index().0) << 64);
         self.bed.apply(plan.changes);
     }
 

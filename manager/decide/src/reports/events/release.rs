@@ -19,11 +19,12 @@ pub(super) fn describe(named: &Named, before: Option<&Named>, is_gone: bool) -> 
         }
         _ if result.state == ReleaseState::Succeeded => EventDetails::new("complete", format!("{number} succeeded")),
         _ => {
+            let state = if result.state == ReleaseState::Undoing { "is being undone" } else { result.state.outcome().word() };
             let action = if matches!(result.state, ReleaseState::Undone | ReleaseState::Superseded) { "update" } else { "fail" };
-            EventDetails::new(action, format!("{number} {}{}", result.state.word(), reason_suffix(&result.reason)))
+            EventDetails::new(action, format!("{number} {state}{}", reason_suffix(&result.reason)))
         }
     };
-    Some(told.with("release", number).with("state", result.state.word()))
+    Some(told.with("release", number).with("state", result.state.outcome().word()))
 }
 
 pub(super) fn describe_preview(preview: &Preview, before: Option<&Preview>, is_gone: bool) -> Option<EventDetails> {

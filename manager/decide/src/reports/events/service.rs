@@ -5,7 +5,7 @@ use cluster_types::stack::DEPLOY_LABEL;
 use cluster_types::{Author, Service, ServiceMode, ServiceSpec, UpdateState};
 
 use super::{EventDetails, reason_suffix};
-use crate::planning::preview;
+use crate::planning::fields;
 
 pub(super) fn describe(service: &Service, before: Option<&Service>, is_gone: bool) -> Option<EventDetails> {
     match before {
@@ -60,7 +60,7 @@ fn differences(before: &ServiceSpec, now: &ServiceSpec) -> String {
     {
         told.push(format!("image {}@{digest:.8}", image(now)));
     }
-    for change in preview::changes(Some(before), now).iter().filter(|change| !change.field.contains(DEPLOY_LABEL)) {
+    for change in fields::changes(Some(before), now).iter().filter(|change| !change.field.contains(DEPLOY_LABEL)) {
         // The key of a label or a variable is in brackets, and may contain dots.
         let last_dot = change.field.split('[').next().and_then(|path| path.rfind('.'));
         let name = change.field[last_dot.map_or(0, |dot| dot + 1)..].to_owned();

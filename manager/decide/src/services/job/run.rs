@@ -68,6 +68,7 @@ fn spec_requires_run(service: &Service, before: Option<&Arc<ServiceSpec>>) -> bo
 /// Records finished slots when a batch is due, and ends the run when no work or no time is left.
 fn update_progress(draft: &mut Draft<'_>, service: &Service, survey: &JobSlotStates, status: &mut JobStatus) {
     status.wanted = required_completions(draft, service, survey);
+    status.has_started |= survey.has_started;
     let deadline = service.spec.settings.run_timeout.map(|limit| status.started.plus(limit));
     let is_late = deadline.is_some_and(|at| at <= draft.now);
     let is_over = match service.spec.mode {
@@ -142,6 +143,8 @@ fn begin(draft: &mut Draft<'_>, service: &Service, survey: &JobSlotStates, mut s
             completed: status.completed,
             wanted: status.wanted,
             outcome: outcome(&status).to_owned(),
+            template: status.template,
+            has_started: status.has_started,
         };
         push_history(&mut status.runs, past);
     }
@@ -158,6 +161,8 @@ fn begin(draft: &mut Draft<'_>, service: &Service, survey: &JobSlotStates, mut s
         completed: 0,
         settled: cluster_types::SlotRanges::default(),
         is_restored: false,
+        template: Some(service.spec.template().id()),
+        has_started: false,
         ..status
     }
 }
@@ -172,7 +177,16 @@ fn skip_run(draft: &mut Draft<'_>, service: &Service, status: &mut JobStatus, at
             let (iteration, wanted) = (0, required_completions(draft, service, &JobSlotStates::default()));
             push_history(
                 &mut status.runs,
-                JobRun { iteration, started: at, ended: at, completed: 0, wanted, outcome: SKIPPED_OUTCOME.to_owned() },
+                JobRun {
+                    iteration,
+                    started: at,
+                    ended: at,
+                    completed: 0,
+                    wanted,
+                    outcome: SKIPPED_OUTCOME.to_owned(),
+                    template: None,
+                    has_started: false,
+                },
             );
         }
     }

@@ -19,6 +19,8 @@ pub(super) struct JobSlotStates {
     pub(super) failed: BTreeSet<SlotKey>,
     /// Slots with a task that has yet to complete.
     pub(super) busy: BTreeSet<SlotKey>,
+    /// Whether a task of the run has executed its command.
+    pub(super) has_started: bool,
     /// Slots with a stopping task that may still be running.
     lingering: BTreeSet<SlotKey>,
     /// The failure count of each slot's latest task.
@@ -65,6 +67,7 @@ impl JobSlotStates {
             self.lingering.insert(place);
         }
         let of_run = |task: &&Arc<Task>| task.iteration == status.iteration;
+        self.has_started |= slot.0.iter().filter(of_run).any(|task| task.has_started());
         if let Some(newest) = slot.0.iter().rfind(of_run) {
             self.failures.insert(place, newest.failures);
         }

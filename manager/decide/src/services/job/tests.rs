@@ -214,8 +214,8 @@ fn a_rolled_back_job_runs_again_without_an_update_status() {
     bed.update(id, |spec| spec.task.container.image = "web:2".to_owned());
     run_for(&mut bed, SECOND);
     let service = bed.view().service(id).unwrap().clone();
-    let (from, to) = (service.spec_version, service.history[0].spec_version);
-    bed.apply(vec![Change::Service(id, ServiceStep::RollBack { from, to, author: Author::default() })]);
+    let to = service.history[0].spec_version;
+    bed.roll_back(id, to, &Author::default());
     run_for(&mut bed, SECOND);
     assert_eq!((status(&bed).iteration, live(&bed).len()), (3, 1));
     assert_eq!(bed.view().service(id).unwrap().update, None);

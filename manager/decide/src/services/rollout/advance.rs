@@ -3,12 +3,13 @@
 
 use cluster_types::{FailureAction, Service, Timestamp, UpdateConfig, UpdateOrder, UpdateState, UpdateStatus, bug};
 
+use super::failures::noun;
 use super::slot_states::{StaleSlot, UpdateSlotStates};
-use super::verdict::noun;
-use super::{explain, overlap, probation, replace};
+use super::{overlap, probation, replace};
 use crate::base::draft::Draft;
 use crate::queries::replacements::needs_promotion;
 use crate::queries::targets::have_moved;
+use crate::services::explain;
 
 /// Returns the number of slots to start updating now, and updates the status accordingly.
 pub(super) fn batch(
@@ -18,6 +19,10 @@ pub(super) fn batch(
     status: &mut UpdateStatus,
     survey: &UpdateSlotStates<'_>,
 ) -> usize {
+    if let Some(at) = survey.retry_at {
+        draft.wake(at, service.id);
+        return 0;
+    }
     let room = canary_limit(config, status, survey).min(survey.stale.len());
     if (room == 0 || status.state == UpdateState::Canary) && survey.waiting.is_empty() {
         finish_stage(draft, service, config, status, survey);
@@ -57,7 +62,7 @@ fn available_parallelism(
     }
     let most = super::parallelism(config).min(first_batch_limit(draft, service, config, status, survey));
     if config.delay.is_zero() || most == 0 {
-        let overlapping = if overlap::applies(draft, service, config, status) { overlap::batch(draft, service, survey) } else { 0 };
+        let overlapping = if overlap::applies(draft, service, config) { overlap::batch(draft, service, survey) } else { 0 };
         return most.saturating_sub(survey.waiting.len()).max(overlapping);
     }
     match status.not_before {
@@ -153,7 +158,7 @@ fn complete(
         let (lost, name) = (survey.lost.len(), task.name(&service.spec.name));
         format!(", but {lost} of {} tasks are not running the target version, such as {name}", status.places.max(1))
     });
-    let order = replace::why_stop_first(draft, service, config).map(|why| format!("; old tasks stopped first, because {why}"));
+    let order = overridden_order(draft, service, config).map(|why| format!("; old tasks stopped first, because {why}"));
     let cause = Some(&service.author.message).filter(|why| status.state.is_rollback() && !why.is_empty()).map(|why| format!(": {why}"));
     let verdict = status.verdict.as_ref().map(|verdict| format!("; {verdict}"));
     let extras = [shortfall, cause, order, verdict].into_iter().flatten().collect::<String>();
@@ -162,9 +167,14 @@ fn complete(
     (status.completed, status.not_before) = (Some(now), None);
 }
 
+/// Returns why the order that a user has chosen cannot be followed.
+fn overridden_order(draft: &Draft<'_>, service: &Service, config: UpdateConfig) -> Option<String> {
+    replace::why_stop_first(draft, service, config).filter(|_| service.spec.release_policy().is_none_or(|policy| policy.has_own_order))
+}
+
 /// Adds a note to the status message if start-first order is not possible.
 fn note_order_change(draft: &Draft<'_>, service: &Service, config: UpdateConfig, status: &mut UpdateStatus) {
-    if let Some(why) = replace::why_stop_first(draft, service, config).filter(|_| !status.has_order_note) {
+    if let Some(why) = overridden_order(draft, service, config).filter(|_| !status.has_order_note) {
         let note = format!("; old tasks stop first, because {why}");
         status.message.push_str(&note);
         status.addition.push_str(&note);

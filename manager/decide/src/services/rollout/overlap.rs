@@ -3,13 +3,12 @@
 
 use std::time::Duration;
 
-use cluster_types::{Service, UpdateConfig, UpdateOrder, UpdateStatus, stack_of};
+use cluster_types::{Service, UpdateConfig, UpdateOrder};
 
-use super::probation::{self, Probation};
+use super::probation::Probation;
 use super::replace::why_stop_first;
 use super::slot_states::UpdateSlotStates;
 use crate::base::draft::Draft;
-use crate::queries::releases;
 use crate::schedule::{self, ExtraTasks};
 
 /// How soon a lack of spare capacity is checked again. A new measurement causes no event.
@@ -17,20 +16,16 @@ const RECHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// The most tasks that one pass adds, which bounds the cost of checking their addresses.
 const MAX_BATCH: usize = 16;
 
-/// Returns whether an update may overlap its probations. That takes a release and the default policy, so that
-/// settings which a user has chosen keep their meaning. A sidecar would lose all its parents at once.
-pub(super) fn applies(draft: &Draft<'_>, service: &Service, config: UpdateConfig, status: &UpdateStatus) -> bool {
+/// Returns whether an update may overlap its probations. That takes a service from a Compose file that sets neither
+/// the size of the batches nor a delay between them. A sidecar would lose all its parents at once.
+pub(super) fn applies(draft: &Draft<'_>, service: &Service, config: UpdateConfig) -> bool {
     let (spec, name) = (&service.spec, service.spec.name.as_str());
-    let default = UpdateConfig { order: UpdateOrder::StartFirst, failure_action: config.failure_action, ..UpdateConfig::default() };
-    let is_released = || {
-        let latest = stack_of(&spec.labels).and_then(|stack| releases::latest(draft.view, stack));
-        latest.is_some_and(|(_, release)| release.result.state.is_open() && release.changed.contains_key(name))
-    };
+    let has_default_batches = spec.release_policy().is_some_and(|policy| !policy.has_own_parallelism) && config.delay.is_zero();
     let shares_namespaces = || spec.task.parent().is_some() || draft.services().any(|other| other.spec.task.parent() == Some(name));
-    probation::applies_to(spec)
-        && config == default
-        && !status.state.is_rollback()
-        && is_released()
+    spec.compose().is_some()
+        && service.update.as_ref().is_some_and(|update| !update.state.is_completed())
+        && has_default_batches
+        && (config.order, config.parallelism) == (UpdateOrder::StartFirst, 1)
         && !shares_namespaces()
         && why_stop_first(draft, service, config).is_none()
 }

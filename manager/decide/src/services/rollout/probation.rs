@@ -1,5 +1,5 @@
-//! Probation: in an update of a routed or published service from a Compose file, the old task keeps
-//! all traffic until the new task has proved itself. A broken release then loses no request, even
+//! The hold on a new task of a service with a release policy: the old task keeps all traffic until the new one has
+//! listened, answered and kept running. A release that is broken from the start then loses no request, even
 //! without a health check.
 
 use std::sync::Arc;
@@ -11,9 +11,8 @@ use crate::base::draft::Draft;
 use crate::base::slots::{Slot, Slots};
 use crate::base::stale::{Staleness, needs_restart};
 use crate::queries::targets::Targets;
+use crate::services::admission::{self, Admission};
 
-/// How long a new task may take to listen on its ports, after it has passed any health check.
-const LISTEN_TIMEOUT: Duration = Duration::from_secs(120);
 /// How long the first new task serves requests before the tasks that were observed with it take over. A release
 /// that crashes at its first request then costs one replica.
 const TRAFFIC_TRIAL: Duration = Duration::from_millis(750);
@@ -23,12 +22,14 @@ const FIRST_PROBE_DELAY: Duration = Duration::from_secs(5);
 const PING_INTERVALS: (Duration, Duration) = (Duration::from_millis(10), Duration::from_millis(500));
 
 /// Why a task that is ready must not take over yet.
-#[derive(Clone, Copy)]
+#[derive(Clone)]
 pub(super) enum Probation {
     /// It has not run for the monitor period.
     Monitored,
     /// It does not listen on this port.
     Closed(u16),
+    /// It has not answered its probe well enough.
+    Unanswered(Admission),
 }
 
 /// The task that proves a service's spec by being the first to run for the monitor period.
@@ -55,7 +56,7 @@ impl Proof {
 
 /// Returns whether the new tasks of a spec have a probation.
 pub(crate) fn applies_to(spec: &ServiceSpec) -> bool {
-    spec.compose().is_some_and(|options| options.has_probation)
+    spec.release_policy().is_some()
 }
 
 /// Returns the outdated task that keeps serving until `new` takes over. If `new` exits before that, it has
@@ -116,13 +117,22 @@ fn awaits_node(draft: &mut Draft<'_>, task: &Task, end: Timestamp) -> bool {
     true
 }
 
+/// Returns why a task that is ready must not get traffic yet, if it has not answered its probe since a time.
+pub(super) fn unanswered(draft: &mut Draft<'_>, service: &Service, task: &Task, since: Timestamp) -> Option<Probation> {
+    let admission = admission::of(draft, service, task, admission::request(&service.spec).as_ref(), since);
+    (!admission.has_passed()).then_some(Probation::Unanswered(admission))
+}
+
 /// Returns why `new`, which is ready, must not take over from `old` yet.
 pub(super) fn of(draft: &mut Draft<'_>, (old, new): (&Task, &Task), monitor: Duration, proof: Option<Proof>) -> Option<Probation> {
-    draft.spec_of(new).filter(|spec| applies_to(spec))?;
-    let ran = new.life.ran.filter(|_| new.status.state == TaskState::Running)?.or_long_ago(draft.now);
-    let closed = closed_port(draft, old, new);
-    let until = if closed.is_some() { Some(ran.plus(LISTEN_TIMEOUT)) } else { monitored_until(draft, new, monitor, proof) };
-    let Some(until) = until else {
+    draft.spec_of(new).filter(|spec| applies_to(spec) && new.status.state == TaskState::Running)?;
+    if let Some(port) = closed_port(draft, old, new) {
+        return Some(Probation::Closed(port));
+    }
+    if monitor.is_zero() {
+        return None;
+    }
+    let Some(until) = monitored_until(draft, new, monitor, proof) else {
         // This wait has no timer, and the node may return with nothing new to report.
         draft.recheck_service(new.service);
         return Some(Probation::Monitored);
@@ -130,7 +140,7 @@ pub(super) fn of(draft: &mut Draft<'_>, (old, new): (&Task, &Task), monitor: Dur
     if until > draft.now {
         draft.wake(until, new.service);
     }
-    closed.map(Probation::Closed).or_else(|| (until > draft.now || awaits_node(draft, new, until)).then_some(Probation::Monitored))
+    (until > draft.now || awaits_node(draft, new, until)).then_some(Probation::Monitored)
 }
 
 /// Holds a task of the first batch whose node probes it as soon as it listens. A release that crashes after a
@@ -162,14 +172,19 @@ fn closed_port(draft: &Draft<'_>, old: &Task, new: &Task) -> Option<u16> {
     if after.is_listening { closed.filter(|_| !after.listening_ports.is_empty()) } else { closed.or(watched.first().copied()) }
 }
 
-/// Returns why a task that an update waits for has failed although it is still running.
-pub(super) fn failure(task: &Task, probation: Option<&Probation>, now: Timestamp) -> Option<String> {
-    if task.status.is_unhealthy() {
-        return Some("unhealthy".to_owned());
+/// Returns why a task that an update waits for has failed although it is still running, and the output that shows it.
+pub(super) fn failure(draft: &mut Draft<'_>, service: &Service, task: &Task, probation: Option<&Probation>) -> Option<(String, String)> {
+    if !applies_to(&service.spec) {
+        return task.status.is_unhealthy().then(|| ("unhealthy".to_owned(), String::new()));
     }
-    let Probation::Closed(port) = probation? else { return None };
-    task.life.ran.is_some_and(|ran| now.since(ran.or_long_ago(now)) >= LISTEN_TIMEOUT).then(|| {
-        let hint = if task.status.health.is_none() { " (with a health check, it may take longer)" } else { "" };
-        format!("not listening on its port {port} after {} s{hint}", LISTEN_TIMEOUT.as_secs())
-    })
+    match probation {
+        _ if task.status.state != TaskState::Running => None,
+        Some(Probation::Closed(port)) => {
+            let timeout = admission::start_timeout(service);
+            let condition = format!("not listening on its port {port} after {} s", timeout.as_secs());
+            admission::is_past(draft, service, task, timeout).then_some((condition, String::new()))
+        }
+        Some(Probation::Unanswered(admission)) => admission::overdue(draft, service, task, Some(admission)),
+        Some(Probation::Monitored) | None => admission::overdue(draft, service, task, None),
+    }
 }

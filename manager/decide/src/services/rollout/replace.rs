@@ -3,8 +3,7 @@
 
 use std::sync::Arc;
 
-use cluster_types::host_use::{tying_path, written_paths};
-use cluster_types::{DesiredState, Node, Service, ServiceMode, Task, TaskState, UpdateConfig, UpdateOrder, UpdateStatus};
+use cluster_types::{DesiredState, Service, Task, TaskState, UpdateConfig, UpdateOrder, UpdateStatus};
 
 use super::probation;
 use super::slot_states::StaleSlot;
@@ -12,9 +11,9 @@ use crate::base::draft::{Draft, NewTask};
 use crate::base::node_loss::is_lost;
 use crate::base::slots::{Slot, SlotKey, Slots};
 use crate::base::stale::Staleness;
-use crate::base::{constraint, stop_timeout};
+use crate::base::stop_timeout;
 use crate::schedule;
-use crate::storage::writers::is_deployed_database;
+use crate::services::side_by_side;
 
 /// Starts updating a slot. With start-first, the old task stays until the new one serves traffic.
 /// With stop-first, it stays until the new one is prepared, so an unavailable image causes no
@@ -59,34 +58,7 @@ pub(super) fn cancel_probations(draft: &mut Draft<'_>, waiting: &[StaleSlot<'_>]
 /// Returns the reason if start-first order is requested but impossible, because the old and new
 /// tasks would wait for each other forever.
 pub(super) fn why_stop_first(draft: &Draft<'_>, service: &Service, config: UpdateConfig) -> Option<String> {
-    let (spec, placement) = (&service.spec, &service.spec.task.placement);
-    if config.order == UpdateOrder::StopFirst {
-        return None;
-    }
-    if let Some((port, _)) = spec.fixed_host_ports().next() {
-        return Some(format!("only one task per node can use host port {port}"));
-    }
-    if let Some(volume) = spec.task.container.writable_volumes().next().or_else(|| crate::queries::file_copies::first_changed(draft, spec))
-    {
-        return Some(format!("only one task at a time can write to volume {}", volume.name));
-    }
-    if let Some(path) = written_paths(spec).next().filter(|_| is_deployed_database(draft.view, spec)) {
-        return Some(format!("only one task at a time can write to {path}"));
-    }
-    if let Some(path) = tying_path(spec).filter(|_| placement.max_per_node > 0) {
-        return Some(format!("the new task must run on the host that has {path}, where the limit of replicas may leave no room"));
-    }
-    if let Some(other) = spec.task.sidecar_of() {
-        return Some(format!("old and new tasks would bind the same ports in the network of service {other}"));
-    }
-    let ServiceMode::Replicated { replicas } = spec.mode else { return None };
-    if placement.max_per_node == 0 {
-        return None;
-    }
-    let takes = |node: &&Arc<Node>| node.is_schedulable() && constraint::is_eligible(node, placement);
-    let nodes = u64::try_from(draft.nodes().filter(takes).count()).unwrap_or(u64::MAX);
-    let is_full = nodes.saturating_mul(placement.max_per_node) <= replicas;
-    is_full.then(|| format!("every node has reached the max replicas per node ({})", placement.max_per_node))
+    (config.order == UpdateOrder::StartFirst).then(|| side_by_side::obstacle(draft, &service.spec)).flatten()
 }
 
 /// Returns whether a new task is held in the `Ready` state until the slot's old task has stopped.
@@ -102,6 +74,13 @@ fn held_and_old<'a>(slot: Slot<'a>) -> Option<(&'a Arc<Task>, &'a Arc<Task>)> {
     Some((held, old))
 }
 
+/// Returns a slot's new task that was meant to start first but has no node, and the old task that may have its room.
+fn unplaced_and_old<'a>(slot: Slot<'a>, status: &UpdateStatus) -> Option<(&'a Arc<Task>, &'a Arc<Task>)> {
+    let new = slot.wanted().next_back().filter(|task| task.status.state < TaskState::Assigned && task.spec_version > status.base)?;
+    let old = slot.wanted().find(|task| task.spec_version < new.spec_version && task.holds_resources())?;
+    Some((new, old))
+}
+
 /// Returns whether a new task is only waiting for the old task to stop. [`stop_timeout`] limits
 /// that wait, so the progress deadline does not apply.
 pub(super) fn waits_for_old_task(slot: Slot<'_>, task: &Task) -> bool {
@@ -114,7 +93,9 @@ pub(super) fn waits_for_old_task(slot: Slot<'_>, task: &Task) -> bool {
 /// replacement is stopped instead of the old task.
 pub(super) fn hand_over(draft: &mut Draft<'_>, service: &Service, status: &UpdateStatus, staleness: &mut Staleness, slots: &Slots) {
     // Leave tasks that this pass has already changed to the next pass.
-    let pairs = slots.iter().filter_map(held_and_old).filter(|(new, old)| !draft.changes(new.id) && !draft.changes(old.id));
+    let adapts = service.spec.release_policy().is_some() && status.state.is_running();
+    let pairs = slots.iter().filter_map(|slot| held_and_old(slot).or_else(|| unplaced_and_old(slot, status).filter(|_| adapts)));
+    let pairs = pairs.filter(|(new, old)| !draft.changes(new.id) && !draft.changes(old.id));
     let (overtaken, current): (Vec<_>, Vec<_>) = pairs.partition(|(new, _)| staleness.is_stale(draft, new));
     overtaken.into_iter().for_each(|(new, _)| draft.stop(new));
     let (mut ready, others): (Vec<_>, Vec<_>) = current.into_iter().partition(|(new, _)| new.status.state >= TaskState::Ready);
@@ -134,7 +115,7 @@ pub(super) fn hand_over(draft: &mut Draft<'_>, service: &Service, status: &Updat
 fn is_down(draft: &Draft<'_>, status: &UpdateStatus, slot: Slot<'_>) -> bool {
     // An old task that has restarted beside its successor is newer than that.
     let Some(new) = slot.wanted().next_back() else { return false };
-    let is_coming = new.status.state < TaskState::Running && held_and_old(slot).is_none();
+    let is_coming = new.status.state < TaskState::Running && held_and_old(slot).is_none() && unplaced_and_old(slot, status).is_none();
     // A task of a superseded update that never started says nothing about this one.
     let has_failed_alike =
         |task: &Task| task.life.ended.is_some() && draft.spec_of(task).map(|it| &it.task) == draft.spec_of(new).map(|it| &it.task);

@@ -6,17 +6,24 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_types::{
-    Availability, FailureAction, NodeState, Task, TaskId, TaskState, Timestamp, UpdateConfig, UpdateState, UpdateStatus, Version, bug,
+    Availability, Cause, FailureAction, NodeState, Service, Task, TaskId, TaskState, Timestamp, UpdateConfig, UpdateState, UpdateStatus,
+    Version, bug,
 };
 
 use super::probation::{self, Probation, Proof, serving_predecessor};
 use super::replace;
+use super::status::Activation;
 use crate::base::draft::Draft;
 use crate::base::slots::Slot;
 use crate::base::stale::Staleness;
 use crate::queries::file_copies::can_change_node;
 use crate::queries::users::awaited_by;
 use crate::queries::volumes::node_of;
+use crate::services::blame::{self, Blame};
+
+/// How long an update waits before it tries a slot again, after a first failure and after one that was not its fault.
+const RETRY_DELAY: Duration = Duration::from_millis(500);
+const EXCUSED_RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// The update states of a service's slots.
 pub(super) struct UpdateSlotStates<'a> {
@@ -49,6 +56,15 @@ pub(super) struct UpdateSlotStates<'a> {
     pub(super) unproven_until: Option<Timestamp>,
     /// The last time that a slot's new task started serving.
     pub(super) progressed: Timestamp,
+    /// Whether a new task has answered its probe.
+    pub(super) has_answered: bool,
+    /// The time before which no slot is updated, because a new task has just ended without counting as a failure.
+    pub(super) retry_at: Option<Timestamp>,
+    service: &'a Service,
+    /// Whether the update is replacing tasks, as opposed to being over or paused.
+    is_running: bool,
+    /// How long a new task runs beside the old one before it takes over.
+    hold: Duration,
     config: UpdateConfig,
     base: Version,
     forgiven: Version,
@@ -80,8 +96,20 @@ pub(super) struct StaleSlot<'a> {
 impl<'a> UpdateSlotStates<'a> {
     /// With overlapping probations, tasks get their first request after the monitor period, so an exit counts for
     /// another one.
-    pub(super) fn new(status: &UpdateStatus, config: UpdateConfig, proof: Option<Proof>, overlaps: bool) -> Self {
+    pub(super) fn new(
+        service: &'a Service,
+        (status, activation): (&UpdateStatus, Activation),
+        config: UpdateConfig,
+        proof: Option<Proof>,
+        overlaps: bool,
+    ) -> Self {
         Self {
+            has_answered: false,
+            retry_at: None,
+            service,
+            is_running: activation != Activation::IfStale && status.state.is_running(),
+            // The version to which a rollback returns has served before, and every second of the other one costs requests.
+            hold: if status.state.is_rollback() { Duration::ZERO } else { config.monitor },
             stale: Vec::new(),
             waiting: Vec::new(),
             probations: BTreeMap::new(),
@@ -121,11 +149,7 @@ impl<'a> UpdateSlotStates<'a> {
         self.taken += u64::from(of_update);
         let is_done = newest.status.state == TaskState::Complete && !has_failed;
         let old = probation::predecessor(draft, staleness, slot, newest);
-        let probation = match old {
-            Some(old) if newest.status.is_serving() => probation::of(draft, (old, newest), self.config.monitor, self.proof),
-            None if of_update && self.is_first_batch && !has_failed => self.observe_alone(draft, slot, newest),
-            Some(_) | None => None,
-        };
+        let probation = self.probation(draft, slot, (old.map(AsRef::as_ref), newest), has_failed);
         let has_passed = probation.is_none() && (newest.status.is_serving() || is_done);
         self.successions.extend(old.map(|_| Succession { slot, new: newest, has_passed }));
         if let Some(probation) = probation {
@@ -144,10 +168,33 @@ impl<'a> UpdateSlotStates<'a> {
         }
     }
 
+    /// Returns why the newest task of a slot must not count as updated yet. `old` still has the slot's traffic.
+    fn probation(
+        &mut self,
+        draft: &mut Draft<'_>,
+        slot: Slot<'_>,
+        (old, new): (Option<&Task>, &Task),
+        has_failed: bool,
+    ) -> Option<Probation> {
+        let is_awaited = new.spec_version > self.base && self.is_running && !has_failed;
+        let held = match old {
+            Some(old) if new.status.is_serving() => probation::of(draft, (old, new), self.hold, self.proof),
+            None if new.spec_version > self.base && self.is_first_batch && !has_failed => self.observe_alone(draft, slot, new),
+            Some(_) | None => None,
+        };
+        let is_closed = matches!(held, Some(Probation::Closed(_)));
+        if is_closed || !new.status.is_serving() || !probation::applies_to(&self.service.spec) || old.is_none() && !is_awaited {
+            return held;
+        }
+        let unanswered = probation::unanswered(draft, self.service, new, self.started);
+        self.has_answered |= unanswered.is_none();
+        unanswered.or(held)
+    }
+
     /// Returns why a task of the first batch has not proved itself yet, although no old task serves in its slot.
     fn observe_alone(&self, draft: &mut Draft<'_>, slot: Slot<'_>, new: &Task) -> Option<Probation> {
         match probation::former_predecessor(draft, slot, new, self.base).filter(|_| new.status.is_serving()) {
-            Some(old) => probation::of(draft, (old, new), self.config.monitor, self.proof),
+            Some(old) => probation::of(draft, (old, new), self.hold, self.proof),
             None => probation::after_early_probe(draft, new, self.config, self.batches),
         }
     }
@@ -217,7 +264,12 @@ impl<'a> UpdateSlotStates<'a> {
     /// last.
     pub(super) fn sort(&mut self) {
         let runs = |slot: Slot<'_>| slot.wanted().any(|task| task.status.state == TaskState::Running);
-        self.stale.sort_by_key(|place| (place.has_failed, runs(place.slot), place.slot.key()));
+        let base = self.base;
+        // A host that fails every new task must not keep the other slots from their turn.
+        let host_faults = |slot: Slot<'_>| {
+            slot.0.iter().filter(|task| task.spec_version > base && task.status.cause().is_some_and(|it| it.is_host_fault())).count()
+        };
+        self.stale.sort_by_key(|place| (place.has_failed, host_faults(place.slot), runs(place.slot), place.slot.key()));
         self.failures.sort_by_key(|task| (task.life.ended_at, task.id));
     }
 
@@ -244,12 +296,29 @@ impl<'a> UpdateSlotStates<'a> {
 
     /// Records a slot's first failure if it has not been counted. Returns whether the slot has any
     /// failure since the update started or resumed.
-    fn count_failures(&mut self, draft: &Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>) -> bool {
+    ///
+    /// With a release policy, a slot whose old task still serves gets a second attempt. That costs no request, and
+    /// tells a broken version from a bad host or a moment's outage.
+    fn count_failures(&mut self, draft: &mut Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>) -> bool {
+        let mut has_second_attempt = probation::applies_to(&self.service.spec);
         let mut first = true;
-        for task in slot.0.iter().filter(|task| task.life.ended_at > self.forgiven && task.spec_version > self.base) {
+        let (forgiven, base) = (self.forgiven, self.base);
+        for task in slot.0.iter().filter(|task| task.life.ended_at > forgiven && task.spec_version > base) {
             let has_completed = task.status.state == TaskState::Complete && draft.spec_of(task).is_some_and(|spec| spec.may_complete());
             let has_failed = has_exited(task) && self.is_observed(draft, staleness, slot, task);
             if has_completed || !has_failed || staleness.is_stale(draft, task) {
+                continue;
+            }
+            let is_beside_old = serving_predecessor(draft, staleness, slot, task).is_some();
+            let delay = match blame::of_exit(draft, self.service, task) {
+                Blame::Version if is_beside_old && std::mem::take(&mut has_second_attempt) => Some(RETRY_DELAY),
+                Blame::Version => None,
+                Blame::Circumstances(_) => Some(EXCUSED_RETRY_DELAY),
+                Blame::Undecided => Some(draft.now.since(task.life.ended.unwrap_or_default()) + RETRY_DELAY),
+            };
+            if let Some(delay) = delay {
+                let retry_at = task.life.ended.map(|ended| ended.or_long_ago(draft.now).plus(delay));
+                self.retry_at = self.retry_at.max(retry_at.filter(|at| *at > draft.now));
                 continue;
             }
             if first && task.life.ended_at > self.counted_before {
@@ -284,6 +353,10 @@ fn stop_others(draft: &mut Draft<'_>, slot: Slot<'_>, kept: &Task) {
 /// parallelism. So does one that only lacks capacity, because it could take the room that another slot makes.
 fn is_stranded(draft: &Draft<'_>, slot: Slot<'_>, new: &Task) -> bool {
     let has_reason = || new.status.error.is_some() || draft.service(new.service).is_some_and(|it| it.unschedulable_reason(new).is_some());
+    let lacks_node = || {
+        let cause = draft.view.task(new.id).and_then(|task| draft.view.with_pending_reason(task).status.cause());
+        matches!(cause, Some(Cause::NoNode { .. })) && draft.spec_of(new).is_some_and(|spec| probation::applies_to(spec))
+    };
     let has_lost_node = |old: &Arc<Task>| match old.node.and_then(|node| draft.node(node)) {
         Some(node) if node.status.state == NodeState::Down => old.should_run() || old.meta.updated >= node.status.since,
         Some(node) => {
@@ -292,7 +365,7 @@ fn is_stranded(draft: &Draft<'_>, slot: Slot<'_>, new: &Task) -> bool {
             node.spec.availability != Availability::Active
                 && old.should_run()
                 && old.status.is_serving()
-                && (is_pinned() || crate::queries::host_ties::is_tied(draft.view, old))
+                && (is_pinned() || crate::queries::host_ties::is_tied(draft.view, old) || lacks_node())
         }
         None => true,
     };

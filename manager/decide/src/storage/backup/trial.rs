@@ -75,7 +75,7 @@ pub fn trial(view: &View, service: &Service, owner: RequestId, node: NodeId, scr
             .retain(|target, _| container.mounts.iter().any(|mount| mount.target == *target) || compose.uploads.contains_key(target));
         (compose.container_prefix, compose.fixed_name, compose.joins) = (name.clone(), String::new(), None);
         (compose.network_names, compose.links, compose.traffic_ports) = Default::default();
-        (compose.post_start, compose.pre_stop, compose.has_probation) = (Vec::new(), Vec::new(), false);
+        (compose.post_start, compose.pre_stop) = (Vec::new(), Vec::new());
     }
     let spec = ServiceSpec { name, labels, task, mode: ServiceMode::Replicated { replicas: 1 }, ..ServiceSpec::default() };
     // The node isolates bind mounts by itself.

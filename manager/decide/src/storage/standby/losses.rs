@@ -21,10 +21,10 @@ impl Case<'_> {
         next.losses.extend(self.copy_instant().map(|copied| (copied, self.now)));
         next.losses.drain(..next.losses.len().saturating_sub(MAX_LOSSES));
         let must_repeat = |job: &&Arc<Service>| {
-            let lost = lost_runs(self.view, next, job);
+            let lost = lost_runs(next, job);
             // After a rollback, only the restored version matters. A run that is in progress or due replaces the lost ones.
             if job.is_restored_job() {
-                return lost.contains(&Some(&job.spec.task.container));
+                return lost.contains(&Some(job.spec.template().id()));
             }
             !lost.is_empty() && job.job.as_ref().is_some_and(|status| !status.is_running() && status.cause == job.spec_version.0)
         };

@@ -88,7 +88,7 @@ impl Options {
             traits: Traits { inputs: self.inputs.clone(), ..release::of_deploy(view, desired, self.public_variables.clone()) },
             may_undo: self.may_undo,
         };
-        Outcome::record(view, &desired.name, PlannedRelease { plan, release, ..PlannedRelease::default() }, author, at)
+        Outcome::record(view, &desired.name, PlannedRelease { plan, release, ..PlannedRelease::default() }, author, at.1)
     }
 }
 

@@ -7,11 +7,12 @@ use cluster_api::status::code;
 use cluster_api::{ApiError, ApiErrorKind, pb};
 use cluster_decide::planning::moved_variables::MIN_SEARCHED_BYTES;
 use cluster_decide::planning::release::{self, PlannedRelease, Refusal};
+use cluster_decide::planning::safety;
 use cluster_decide::planning::stack::{Baseline, Plan, PlanStep, StepAction};
 use cluster_decide::queries::{releases, secret_values};
 use cluster_state::View;
 use cluster_types::stack::DEPLOY_LABEL;
-use cluster_types::{Author, ServiceSpec, Timestamp};
+use cluster_types::{Author, ServiceSpec};
 
 use crate::control::preview::field_change_message;
 use crate::request::IdempotencyKey;
@@ -25,6 +26,8 @@ pub(in crate::control) struct Outcome {
     pub(in crate::control) warnings: Vec<String>,
     /// The running job that the plan would stop halfway.
     pub(in crate::control) awaited_job: Option<String>,
+    /// The deploy's place in the queue for that job.
+    pub(in crate::control) ticket: u64,
     notes: Vec<String>,
     private_variables: Vec<String>,
     /// The number and the origin of the release.
@@ -38,11 +41,16 @@ impl Outcome {
         stack: &str,
         planned: PlannedRelease,
         author: &Author,
-        at: (Timestamp, u128),
+        seed: u128,
     ) -> Result<Self, ApiError> {
         let PlannedRelease { mut plan, release, notes, warnings } = planned;
-        let number = release::record(view, stack, &mut plan, &release, author, at);
-        Ok(Self { warnings, notes, release: number.map(|number| (number, release.origin.to_string())), ..Self::of(view, plan)? })
+        let number = release::record(view, stack, &mut plan, &release, author, seed);
+        let mut outcome = Self::of(view, plan)?;
+        for step in outcome.steps.iter_mut().filter(|step| step.noun == "service") {
+            let spec = outcome.plan.services().map(|service| &service.spec).find(|spec| spec.name == step.name);
+            step.safety = spec.map(|spec| safety::describe(view, spec, release.traits.is_background(&spec.name))).unwrap_or_default();
+        }
+        Ok(Self { warnings, notes, release: number.map(|number| (number, release.origin.to_string())), ..outcome })
     }
 
     /// Checks that the caller may make all changes of a plan.
@@ -87,6 +95,7 @@ impl Outcome {
             origin,
             notes: self.notes,
             awaited_job: self.awaited_job.unwrap_or_default(),
+            ticket: self.ticket,
             private_variables: self.private_variables,
         }
     }
@@ -115,7 +124,7 @@ pub(in crate::control) fn action_message(noun: &str, name: &str, action: &StepAc
         StepAction::Update(fields) => (pb::stack_step::Action::Update, fields.iter().map(field_change_message).collect()),
         StepAction::Remove => (pb::stack_step::Action::Remove, Vec::new()),
     };
-    pb::StackStep { action: action.into(), noun: noun.to_owned(), name: name.to_owned(), fields }
+    pb::StackStep { action: action.into(), noun: noun.to_owned(), name: name.to_owned(), fields, safety: String::new() }
 }
 
 pub(in crate::control) fn refused(Refusal { is_missing, what, hint }: Refusal) -> ApiError {

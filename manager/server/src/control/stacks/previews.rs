@@ -9,7 +9,6 @@ use cluster_decide::planning::temporary_stack::{self, Elapsed, Expiry};
 use cluster_decide::queries::releases::preview;
 use cluster_types::{Event, NamedKind};
 
-use super::results::wait_for;
 use crate::control::caller::Requester;
 use crate::control::{ControlService, named, volume};
 use crate::core::{Core, Freshness};
@@ -80,4 +79,21 @@ async fn remove(control: &ControlService, Expiry { closings, removals, volumes, 
         }
     }
     has_progressed
+}
+
+/// Waits until a relevant change is applied, or until the timeout.
+async fn wait_for(feed: &mut cluster_raft::Subscription, is_relevant: impl Fn(&Event) -> bool, timeout: Option<Duration>) {
+    let changed = async {
+        loop {
+            match feed.next().await {
+                Some(cluster_raft::StateUpdate::Applied(applied)) if !applied.events.iter().any(&is_relevant) => {}
+                Some(_) => return,
+                None => std::future::pending().await,
+            }
+        }
+    };
+    tokio::select! {
+        () = changed => {}
+        () = tokio::time::sleep(timeout.unwrap_or_default()), if timeout.is_some() => {}
+    }
 }

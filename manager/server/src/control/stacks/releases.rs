@@ -5,8 +5,9 @@ use cluster_decide::planning::influence::Target;
 use cluster_decide::planning::release::rollback::{self, Rollback};
 use cluster_decide::planning::release::{self, PlannedRelease, promotion};
 use cluster_decide::planning::stack::Baseline;
-use cluster_decide::queries::releases::{all_latest, find, private_variables};
+use cluster_decide::queries::releases::{all_latest, find, private_variables, probation_end};
 use cluster_state::View;
+use cluster_types::release::ReleaseState;
 use cluster_types::{Author, Change, ObjectKey, Version};
 
 use crate::control::caller::Requester;
@@ -22,8 +23,22 @@ pub(super) async fn list(core: &Core, request: pb::ListReleasesRequest) -> Resul
     let (own, mut all) =
         (scope::of(&view), if request.stack.is_empty() { all_latest(&view) } else { view.releases_of(&request.stack).collect() });
     all.retain(|(named, release)| own.has_stack(&release.stack) && named.name > request.page_token);
-    let page = page::first_page(all.into_iter().map(|(named, _)| (&named.name, pb::Named::from(&**named))));
+    let page = page::first_page(all.into_iter().map(|(named, release)| (&named.name, message(&view, named, release))));
     Ok((pb::ListNamedResponse { items: page.items, next_page_token: page.next }, freshness))
+}
+
+/// Describes a release, with what other objects say about it.
+fn message(view: &View, named: &cluster_types::Named, release: &cluster_types::release::Release) -> pb::Named {
+    let states = Vec::from_iter(view.releases_of(&release.stack).map(|(_, it)| (it.number, it.result.state)));
+    let position = ReleaseState::position_in_effect(&Vec::from_iter(states.iter().map(|(_, state)| *state)));
+    let mut services = release.changed.keys().filter_map(|name| view.service_by_name(name));
+    let content = pb::Release {
+        is_current: position.is_some_and(|position| states[position].0 == release.number),
+        awaits_user: release.result.state == ReleaseState::InProgress && services.any(|service| service.awaits_user()),
+        probation_until_ms: probation_end(view, release).filter(|_| release.result.state == ReleaseState::Succeeded).unwrap_or_default().0,
+        ..release.into()
+    };
+    pb::Named { content: Some(pb::named::Content::Release(content)), ..named.into() }
 }
 
 pub(super) async fn compare(
@@ -109,7 +124,7 @@ pub(super) async fn change(
         public.retain(|name| view.releases_of(stack).last().is_some_and(|(_, last)| last.traits.public_variables.contains(name)));
         let private = private_variables(view, stack);
         public.retain(|name| !private.contains(name.as_str()));
-        Ok(Outcome::record(view, stack, planned, &author, (core.clock.now(), key.request().bits()))?.masked(view, &public))
+        Ok(Outcome::record(view, stack, planned, &author, key.request().bits())?.masked(view, &public))
     };
     let outcome = if request.plan_only { decide(&view)? } else { apply(core, key, stack, decide).await? };
     Ok(outcome.without_secrets(&view, stack).into_response(Baseline::of(&view, stack)))

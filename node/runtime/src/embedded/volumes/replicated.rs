@@ -75,7 +75,7 @@ impl EmbeddedRuntime {
             drop(self.shared.lock(task).await);
             let Some(started) = container.started().filter(|_| container.phase() == ContainerPhase::Running) else { return true };
             // A task that exits with 0 would otherwise count as completed, and would not start again.
-            container.set_exit_error(Cause::Exit, "stopped because this node no longer replicates its volume");
+            container.set_exit_error(Cause::Fenced, "stopped because this node no longer replicates its volume");
             if Fence::of(&container.record).allows_writes() && stop::stop(&self.shared, task).is_ok() {
                 let _ = timeout(grace, container.wait_for_exit()).await;
             }

@@ -15,14 +15,14 @@ use super::{labels, text, texts};
 prop_compose! {
     pub(super) fn options()(
         (container_prefix, cpuset, links, unset_env, fixed_name, network_names) in (text(), text(), labels(), texts(), text(), texts()),
-        (replaces_unhealthy, has_probation, traffic_ports) in any::<(bool, bool, BTreeSet<u16>)>(),
+        (replaces_unhealthy, traffic_ports) in any::<(bool, BTreeSet<u16>)>(),
         (cpu_shares, memory_and_swap, oom_score) in any::<(u64, i64, i32)>(),
         mounts in btree_map(text(), mount(), 0..3),
         joins in option::of((text(), any::<(bool, bool)>()).prop_map(|(service, (pid, ipc))| JoinedNamespaces { service, pid, ipc })),
         (cgroup, uploads, post_start, pre_stop) in (cgroup(), btree_map(text(), upload(), 0..3), vec(hook(), 0..2), vec(hook(), 0..2)),
     ) -> Box<ComposeOptions> {
         Box::new(ComposeOptions {
-            container_prefix, links, replaces_unhealthy, has_probation, traffic_ports, cpu_shares, cpuset, memory_and_swap, oom_score, mounts,
+            container_prefix, links, replaces_unhealthy, traffic_ports, cpu_shares, cpuset, memory_and_swap, oom_score, mounts,
             cgroup, uploads, post_start, pre_stop, joins,
             unset_env: unset_env.into_iter().collect(),
             fixed_name, network_names: network_names.into_iter().collect(),

@@ -63,7 +63,7 @@ prop_compose! {
         (iteration, completed, wanted) in any::<(u64, u64, u64)>(),
         (started, ended, outcome) in (stamp(), stamp(), text()),
     ) -> JobRun {
-        JobRun { iteration, started, ended, completed, wanted, outcome }
+        JobRun { iteration, started, ended, completed, wanted, outcome, template: None, has_started: false }
     }
 }
 
@@ -138,7 +138,13 @@ fn a_setting_is_kept_unless_the_request_mentions_it() {
     let standbys = [("data".to_owned(), std::time::Duration::from_secs(60))].into();
     let (alerts, backups) =
         (serde_json::from_str(r#"{"for": "1m"}"#).unwrap(), serde_json::from_str(r#"{"data": {"live": true}}"#).unwrap());
-    let stored = cluster_types::spec::Settings { run_timeout: Some(std::time::Duration::from_secs(5)), standbys, alerts, backups };
+    let stored = cluster_types::spec::Settings {
+        run_timeout: Some(std::time::Duration::from_secs(5)),
+        standbys,
+        alerts,
+        backups,
+        release: Some(Default::default()),
+    };
     for (sent, seconds) in [(None, Some(5)), (Some(None), Some(5)), (Some(Some(0)), None), (Some(Some(9_000)), Some(9))] {
         let settings = sent.map(|run_timeout_ms| crate::pb::Settings { run_timeout_ms, ..Default::default() });
         let mut spec = crate::pb::ServiceSpec { settings, ..(&cluster_types::ServiceSpec::default()).into() };

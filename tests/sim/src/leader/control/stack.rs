@@ -75,7 +75,7 @@ fn changes(view: &View, request: &Request, now: Timestamp) -> Result<Vec<Change>
         Operation::ClosePreview(name) => return Ok(temporary_stack::close(view, preview(view, name).ok_or("there is no such preview")?.0)),
         _ => return Err("it is no release".to_owned()),
     };
-    release::record(view, stack, &mut planned.plan, &planned.release, &author, (now, seed));
+    release::record(view, stack, &mut planned.plan, &planned.release, &author, seed);
     Ok(planned.plan.changes)
 }
 

@@ -121,7 +121,6 @@ impl Site {
             let bed = &mut self.bed;
             bed.pass();
             bed.agents();
-            review(&bed.view(), &[].into(), bed.now, seed(bed)).decisions.into_iter().for_each(|decision| bed.apply(decision.changes));
             bed.advance(STEP);
         }
         self.bed.now.since(start)
@@ -301,8 +300,7 @@ fn a_node_without_a_measurement_allows_no_extra_replica() {
 #[test]
 fn settings_of_a_user_and_manual_updates_replace_one_replica_at_a_time() {
     let mut own = Site::new(3, |stack| {
-        stack.services[0].has_default_update = false;
-        stack.services[0].spec.update.order = UpdateOrder::StartFirst;
+        stack.services[0].spec.release_policy_mut().has_own_parallelism = true;
     });
     own.deploy("web:2");
     let mut bound = Site::new(3, |stack| stack.services[0].spec.ports = vec![host_port(80)]);

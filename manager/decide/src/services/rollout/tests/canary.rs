@@ -50,8 +50,8 @@ fn a_new_spec_or_a_rollback_supersedes_waiting_canaries() {
     assert_eq!((state(&bed, web), running(&bed, web, "web:3").len()), (Some(UpdateState::Canary), 1));
     assert_eq!(running(&bed, web, "web:2").len(), 0, "the previous spec's canary is replaced first");
     let service = bed.view().service(web).cloned().unwrap();
-    let (from, to) = (service.spec_version, service.update.as_ref().unwrap().base);
-    bed.apply(vec![Change::Service(web, ServiceStep::RollBack { from, to, author: Author::default() })]);
+    let to = service.update.as_ref().unwrap().base;
+    bed.roll_back(web, to, &Author::default());
     bed.settle();
     assert!(all_run(&bed, web, "web:1", 4));
     assert_eq!(state(&bed, web), Some(UpdateState::RollbackCompleted));

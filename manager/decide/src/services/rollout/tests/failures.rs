@@ -315,7 +315,8 @@ fn without_an_earlier_revision_the_update_pauses_instead_of_rolling_back() {
 fn a_task_that_exits_before_it_takes_over_has_failed_however_long_it_ran() {
     let (mut bed, web) = settled(1, 1, |spec| {
         (spec.update.order, spec.update.failure_action) = (UpdateOrder::StartFirst, FailureAction::Rollback);
-        let options = ComposeOptions { has_probation: true, traffic_ports: [80].into(), ..ComposeOptions::default() };
+        spec.settings.release = Some(Default::default());
+        let options = ComposeOptions { traffic_ports: [80].into(), ..ComposeOptions::default() };
         spec.task.container.compose = Some(Box::new(options));
     });
     let old = running(&bed, web, "web:1").remove(0);
@@ -350,7 +351,8 @@ fn a_new_task_must_listen_on_each_port_that_its_predecessor_serves() {
         let (mut bed, web) = settled(1, 1, |spec| {
             (spec.update.order, spec.update.failure_action) = (UpdateOrder::StartFirst, FailureAction::Rollback);
             spec.routes = ["http://a.test,port=80", "http://b.test,port=81"].map(|route| route.parse().unwrap()).into();
-            let options = ComposeOptions { has_probation: true, traffic_ports: [80, 81].into(), ..ComposeOptions::default() };
+            spec.settings.release = Some(Default::default());
+            let options = ComposeOptions { traffic_ports: [80, 81].into(), ..ComposeOptions::default() };
             spec.task.container.compose = Some(Box::new(options));
         });
         let old = running(&bed, web, "web:1").remove(0);

@@ -144,8 +144,8 @@ fn a_rollback_waits_for_the_in_flight_slot_even_without_capacity() {
     run_until(&mut bed, |bed| last(bed).desired == DesiredState::Running);
     let view = bed.view();
     let service = view.service(web).unwrap();
-    let (from, to) = (service.spec_version, service.history[0].spec_version);
-    bed.apply(vec![Change::Service(web, ServiceStep::RollBack { from, to, author: Author::default() })]);
+    let to = service.history[0].spec_version;
+    bed.roll_back(web, to, &Author::default());
     let until = bed.now.plus(Duration::from_secs(60));
     run_until(&mut bed, |bed| {
         assert_eq!(bed.running(web).len(), 2, "one slot at a time");

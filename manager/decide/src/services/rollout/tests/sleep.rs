@@ -67,9 +67,10 @@ fn roll_back(bed: &mut Testbed, service: ServiceId, number: u64) -> bool {
     let view = bed.view();
     let stored = view.service(service).unwrap();
     let to = revision::find(&view, stored, number).unwrap();
-    let step = ServiceStep::RollBack { from: stored.spec_version, to, author: Author::default() };
     let is_allowed = revision::blocking_job(&view, stored, to).is_none();
-    bed.apply(Vec::from_iter(is_allowed.then_some(Change::Service(service, step))));
+    if is_allowed {
+        bed.roll_back(service, to, &Author::default());
+    }
     bed.pass();
     is_allowed
 }

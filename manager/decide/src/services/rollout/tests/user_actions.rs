@@ -136,9 +136,8 @@ fn a_user_rolls_a_finished_update_back() {
     let first = bed.view().service(web).unwrap().spec_version;
     image(&mut bed, web, "web:2");
     bed.settle();
-    let from = bed.view().service(web).unwrap().spec_version;
     let author = Author { by: "operator".to_owned(), message: "it is slow".to_owned() };
-    bed.apply(vec![Change::Service(web, ServiceStep::RollBack { from, to: first, author })]);
+    bed.roll_back(web, first, &author);
     bed.settle();
     assert!(all_run(&bed, web, "web:1", 2));
     assert_eq!(status(&bed, web).message, "rollback completed: it is slow");
@@ -158,7 +157,7 @@ fn a_job_has_no_rolling_update() {
 fn a_release_during_a_probation_keeps_the_proven_task() {
     let (mut bed, web) = settled(1, 1, |spec| {
         spec.update.order = UpdateOrder::StartFirst;
-        spec.task.container.compose = Some(Box::new(cluster_types::ComposeOptions { has_probation: true, ..Default::default() }));
+        (spec.task.container.compose, spec.settings.release) = (Some(Box::default()), Some(Default::default()));
     });
     image(&mut bed, web, "web:2");
     run_until(&mut bed, |bed| running(bed, web, "web:2").len() == 1);

@@ -63,7 +63,7 @@ fn after_a_rollback_only_a_lost_run_of_the_restored_version_is_repeated() {
         leader.bed.settle();
         leader.bed.advance(Duration::from_millis(10));
         let update = Change::Update { object: Object::Service(first), expect: leader.bed.view().service(job).unwrap().meta.version };
-        leader.bed.apply(vec![update, Change::Service(job, ServiceStep::Restored { is_undo: false, runs: false })]);
+        leader.bed.apply(vec![update, Change::Service(job, ServiceStep::Restored { is_undo: false, runs: false, revision: None })]);
         leader.bed.settle();
     }
     leader.lease_step(Step::Enter(Phase::Revoked { is_forced: false }));

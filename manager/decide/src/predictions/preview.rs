@@ -7,7 +7,6 @@
 //! not simulated. An update is previewed in at most [`MAX_PREVIEW_BATCHES`] batches regardless of
 //! its parallelism, and its delays are skipped.
 
-mod fields;
 mod simulation;
 
 use std::collections::BTreeMap;
@@ -20,9 +19,8 @@ use cluster_types::{
 };
 
 use self::simulation::Simulation;
+use crate::planning::fields::{FieldChange, changes};
 use crate::schedule::never_fits;
-
-pub use self::fields::{FieldChange, changes};
 
 /// The maximum number of update batches in a preview.
 pub const MAX_PREVIEW_BATCHES: u64 = 10;

@@ -12,7 +12,7 @@ use cluster_types::{
 };
 
 use crate::Dirty;
-use crate::planning::scratch::{MAX_ROUNDS, Scratch, TICK, report};
+use crate::predictions::scratch::{MAX_ROUNDS, Scratch, TICK, report};
 use crate::services::{autoscale, rebalance};
 use crate::storage::standby::predict_takeover;
 

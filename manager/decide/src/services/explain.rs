@@ -3,13 +3,19 @@
 
 use std::time::Duration;
 
+use cluster_types::verdict::{Fault, FaultKind};
 use cluster_types::{Service, Task, TaskState, limits};
 
 use crate::base::draft::Draft;
 
+/// Returns the fault that the exit of a task shows.
+pub(crate) fn exit_fault(draft: &Draft<'_>, service: &Service, task: &Task, kind: FaultKind) -> Fault {
+    Fault { kind, reason: failure(draft, service, task), output: task.status.output.clone().unwrap_or_default() }
+}
+
 /// Describes a task's failure:
 /// `web.2 failed 3 s after starting on node-2: exit code 1`.
-pub(super) fn failure(draft: &Draft<'_>, service: &Service, task: &Task) -> String {
+pub(crate) fn failure(draft: &Draft<'_>, service: &Service, task: &Task) -> String {
     let (name, place) = (task.name(&service.spec.name), on_node_suffix(draft, task));
     let lived = task.life.ended.zip(task.life.ran).map(|(ended, ran)| ended.since(ran));
     let has_run = task.status.container.as_ref().is_some_and(|container| container.exit_code.is_some());
@@ -23,13 +29,13 @@ pub(super) fn failure(draft: &Draft<'_>, service: &Service, task: &Task) -> Stri
 }
 
 /// Describes a task that has failed without exiting: `web.2 on node-2 is unhealthy`.
-pub(super) fn stuck(draft: &Draft<'_>, service: &Service, task: &Task, condition: &str) -> String {
+pub(crate) fn stuck(draft: &Draft<'_>, service: &Service, task: &Task, condition: &str) -> String {
     truncate(format!("{}{} is {}", task.name(&service.spec.name), on_node_suffix(draft, task), single_line(condition)))
 }
 
 /// Describes a task that is not making progress:
 /// `no progress for 600 s: web.2 is pending: no suitable node: …`.
-pub(super) fn stall(draft: &Draft<'_>, service: &Service, task: &Task, waited: Duration) -> String {
+pub(crate) fn stall(draft: &Draft<'_>, service: &Service, task: &Task, waited: Duration) -> String {
     let (name, place) = (task.name(&service.spec.name), on_node_suffix(draft, task));
     let state = if service.unschedulable_reason(task).is_some() { TaskState::Pending } else { task.status.state };
     let what = if state == TaskState::Running { "not ready".to_owned() } else { state.to_string() };
@@ -40,7 +46,7 @@ pub(super) fn stall(draft: &Draft<'_>, service: &Service, task: &Task, waited: D
 }
 
 /// Truncates text to the length allowed for a change's message.
-pub(super) fn truncate(mut text: String) -> String {
+pub(crate) fn truncate(mut text: String) -> String {
     let ellipsis = "…";
     if text.len() > limits::MAX_CHANGE_MESSAGE_BYTES {
         let end = (0..=limits::MAX_CHANGE_MESSAGE_BYTES - ellipsis.len()).rev().find(|end| text.is_char_boundary(*end)).unwrap_or(0);

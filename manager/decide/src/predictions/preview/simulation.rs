@@ -9,7 +9,7 @@ use cluster_state::View;
 use cluster_types::{Change, Event, EventKind, NodeId, Object, Rejection, ServiceId, Task, TaskId, TaskState, Timestamp, UpdateState};
 
 use crate::Dirty;
-use crate::planning::scratch::{MAX_ROUNDS, Scratch, TICK, report};
+use crate::predictions::scratch::{MAX_ROUNDS, Scratch, TICK, report};
 
 /// Wake-ups beyond this horizon, which exceeds any delay in a spec, are ignored.
 const HORIZON: Duration = Duration::from_secs(366 * 24 * 60 * 60);

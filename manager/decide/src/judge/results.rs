@@ -1,0 +1,132 @@
+//! Gives the releases of a stack the results that follow from the verdicts of their services, and undoes those that fail.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use cluster_types::release::{ReleaseResult, ReleaseState};
+use cluster_types::verdict::{Fault, FaultKind};
+use cluster_types::{Change, Service};
+
+use super::data::{self, Permission};
+use super::policy;
+use crate::base::draft::Draft;
+use crate::base::stack_objects::belongs_to;
+use crate::planning::release::members::{self, Member};
+use crate::planning::release::undo::Undo;
+use crate::planning::release::{self, sign_on};
+use crate::queries::releases::{self, Stored};
+
+/// Decides what has become of a stack's releases.
+pub(super) fn decide(draft: &mut Draft<'_>, stack: &str) {
+    let view = draft.view;
+    let Some(latest) = releases::latest(view, stack) else { return };
+    let names = latest.1.services.keys().chain(latest.1.changed.keys());
+    let services = Vec::from_iter(BTreeSet::from_iter(names).into_iter().filter_map(|name| draft.service(view.service_by_name(name)?.id)));
+    if !services.iter().chain(view.services()).any(|service| belongs_to(service, stack)) {
+        let removals = view.releases_of(stack).map(|(named, _)| release::removal(named));
+        return draft.transact(sign_on::revocations_at_removal(view, latest).into_iter().chain(removals).collect());
+    }
+    let mut failed = Vec::from_iter(services.iter().filter_map(|it| Some((it, policy::open_fault(it)?, policy::release_of(draft, it)?))));
+    // The failure of a job, or of the service with the fewest dependencies, is most likely the cause of the others.
+    failed.sort_by_key(|(it, fault, _)| (fault.kind == FaultKind::Interruption, !it.spec.mode.is_job(), it.spec.depends_on.len()));
+    if let Some((service, fault, number)) = failed.first() {
+        let all = Vec::from_iter(failed.iter().map(|(service, ..)| *service));
+        return handle_failure(draft, (service, fault), *number, &all);
+    }
+    for stored @ (_, release) in view.releases_of(stack) {
+        if release.number == latest.1.number || release.result.state == ReleaseState::Undoing {
+            conclude(draft, stored);
+        }
+    }
+}
+
+/// Undoes the release that has brought a failed version, with all later ones, or records why it stays.
+fn handle_failure(draft: &mut Draft<'_>, (service, fault): (&Service, &Fault), number: u64, failed: &[&Arc<Service>]) {
+    let view = draft.view;
+    let Some(undo) = cluster_types::stack_of(&service.spec.labels).and_then(|stack| Undo::of(view, stack, number)) else { return };
+    let mut result = ReleaseResult {
+        state: ReleaseState::Failed,
+        service: service.spec.name.clone(),
+        reason: fault.reason.clone(),
+        output: fault.output.clone(),
+        had_succeeded: undo.culprit().1.result.state == ReleaseState::Succeeded || undo.culprit().1.result.had_succeeded,
+        ..ReleaseResult::default()
+    };
+    let agrees = |other: &&Arc<Service>| {
+        policy::open_fault(other).is_some_and(|it| it.kind == FaultKind::Interruption || policy::wants_return(other, it))
+    };
+    if undo.is_allowed() && policy::wants_return(service, fault) && failed.iter().all(agrees) {
+        // Stopping a migration halfway can damage data.
+        let held = if undo.has_running_job(view) { None } else { held_images(draft, &undo) };
+        let Some(held) = held else { return draft.judge_at(draft.now.plus(policy::RETRY_INTERVAL), service.id) };
+        let seed = u128::from(view.index().0) << 64 ^ service.id.bits();
+        match undo.plan(view, result.clone(), &held, &policy::author(fault), seed) {
+            Ok(changes) => return draft.transact(changes),
+            Err(notes) => result.notes = notes,
+        }
+    } else if fault.kind == FaultKind::Interruption {
+        result.notes.push("The release is not to blame, so it stays. It continues when it can, or when you deploy again.".to_owned());
+    }
+    failed.iter().for_each(|service| policy::stay(draft, service, ""));
+    let judged = undo.judged_release();
+    if judged.1.result != result {
+        draft.transact(vec![release::decision(judged, result)]);
+    }
+}
+
+/// Returns the services that must keep their images, or `None` until their nodes have answered.
+fn held_images(draft: &mut Draft<'_>, undo: &Undo<'_>) -> Option<BTreeSet<String>> {
+    let view = draft.view;
+    let returning = undo.earlier_specs().filter_map(|(name, earlier)| Some((view.service_by_name(name)?, earlier)));
+    let permissions = Vec::from_iter(returning.map(|(service, earlier)| (&service.spec.name, data::may_return(draft, service, earlier))));
+    let is_known = permissions.iter().all(|(_, permission)| *permission != Permission::Pending);
+    is_known.then(|| permissions.into_iter().filter(|(_, it)| *it == Permission::Refused).map(|(name, _)| name.clone()).collect())
+}
+
+/// Gives a release its next result, if the verdicts of its services have one.
+fn conclude(draft: &mut Draft<'_>, stored: Stored<'_>) {
+    use ReleaseState::{Failed, InProgress, Succeeded, Superseded, UndoFailed, Undoing, Undone};
+
+    let (view, release) = (draft.view, stored.1);
+    let find = |name: &str| draft.service(view.service_by_name(name)?.id);
+    let all = match release.result.state {
+        InProgress | Failed => members::forward(release, find),
+        Undoing | UndoFailed => members::backward(release, find),
+        Succeeded | Undone | Superseded => return,
+    };
+    let is_done = all.iter().all(|(_, member)| *member == Member::Serving);
+    let is_settled = all.iter().all(|(_, member)| matches!(member, Member::Serving | Member::Replaced(_)));
+    let replaced = all.iter().find_map(|(_, member)| if let Member::Replaced(reason) = member { Some(reason) } else { None });
+    let failed = all.iter().find_map(|(name, member)| if let Member::Failed(fault) = member { Some((name, fault)) } else { None });
+    let before = release.result.clone();
+    let result = match (before.state, replaced, failed) {
+        (InProgress | Failed, ..) if is_done && has_recovered(draft, &before) => {
+            ReleaseResult { state: Succeeded, ..ReleaseResult::default() }
+        }
+        (InProgress, Some(reason), _) if is_settled => {
+            ReleaseResult { state: Superseded, reason: reason.clone(), ..ReleaseResult::default() }
+        }
+        // A restart has taken the service out of the release's hands.
+        (InProgress, _, Some((name, fault))) => {
+            ReleaseResult { state: Failed, service: name.clone(), reason: fault.reason.clone(), output: fault.output.clone(), ..before }
+        }
+        (Undoing, ..) if is_settled => ReleaseResult { state: Undone, ..before },
+        (Undoing, _, Some((name, fault))) => {
+            let note = format!("The earlier version of {name} does not work either: {}.", fault.reason);
+            ReleaseResult { state: UndoFailed, notes: [before.notes.clone(), vec![note]].concat(), ..before }
+        }
+        // The last note says why the undoing had failed.
+        (UndoFailed, ..) if is_done => {
+            ReleaseResult { state: Undone, notes: before.notes.split_last().map(|(_, notes)| notes.to_vec()).unwrap_or_default(), ..before }
+        }
+        _ => return,
+    };
+    let revocations: Vec<Change> = if is_done { sign_on::revocations(view, stored) } else { Vec::new() };
+    draft.transact([release::decision(stored, result)].into_iter().chain(revocations).collect());
+}
+
+/// The service that has failed may be one that an earlier release has changed.
+fn has_recovered(draft: &Draft<'_>, result: &ReleaseResult) -> bool {
+    let service = draft.view.service_by_name(&result.service).and_then(|service| draft.service(service.id));
+    service.is_none_or(|service| service.current_judgment().is_some_and(|judgment| judgment.verdict.serves()))
+}

@@ -1,0 +1,173 @@
+//! Collects the signs that a version which serves may be broken. They raise a suspicion, and prove nothing yet.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use cluster_types::evidence::{Answer, Diversion, PathReport, Quality, TrafficQuery};
+use cluster_types::verdict::{Judgment, Verdict};
+use cluster_types::{NodeState, Service, Task, TaskState, Timestamp, bug};
+
+use crate::base::draft::Draft;
+use crate::base::evidence::{Observation, Topic, Traffic};
+use crate::base::plan::WATCH_PERIOD;
+use crate::networking::canary_share::first_revision;
+use crate::services::admission::{self, START_TIMEOUT};
+use crate::services::blame::{self, Blame};
+
+/// The time between two probes of a quiet site, and between two after one has failed.
+const WATCH_INTERVAL: Duration = Duration::from_secs(5);
+const SUSPICIOUS_WATCH_INTERVAL: Duration = Duration::from_secs(1);
+
+/// A worker that exits with 0 after this long has done so on purpose, for example to free its memory.
+const PURPOSEFUL_LIFE: Duration = Duration::from_secs(10);
+
+/// The number of failures in a row, and the share of all requests for a path, from which that path is suspect.
+const SUSPECT_STREAK: u64 = 3;
+const SUSPECT_SHARE: f64 = 0.01;
+
+/// What is wrong with a version.
+#[derive(Debug, Default)]
+pub(super) struct Signs<'v> {
+    /// The exits for which nothing else is to blame, the oldest first.
+    pub(super) crashes: Vec<&'v Arc<Task>>,
+    /// A replica whose health check fails.
+    pub(super) unhealthy: Option<&'v Arc<Task>>,
+    /// The latest probes, as long as they have all failed.
+    pub(super) failed_probes: Vec<Observation>,
+    /// The paths whose requests fail more often than before.
+    pub(super) paths: Vec<PathReport>,
+    /// The latest reports of the routers.
+    pub(super) traffic: Option<Arc<Traffic>>,
+    /// The running replicas of the version that have had traffic, the oldest first.
+    pub(super) replicas: Vec<&'v Arc<Task>>,
+}
+
+impl<'v> Signs<'v> {
+    /// Collects the signs since a time, and asks for new ones. `diversion` is what the routers must do meanwhile.
+    pub(super) fn collect(
+        draft: &mut Draft<'v>,
+        service: &Service,
+        judgment: &Judgment,
+        since: Timestamp,
+        diversion: Option<Diversion>,
+    ) -> Self {
+        let (view, mut signs) = (draft.view, Self::default());
+        let is_own = |task: &&Arc<Task>| view.spec_of(task).is_some_and(|spec| spec.template() == service.spec.template());
+        for task in
+            view.tasks_of_service(service.id).filter(|task| task.should_run() || task.life.ended_at > judgment.dismissed).filter(is_own)
+        {
+            if task.life.ended_at > judgment.dismissed && is_crash(service, judgment, task) {
+                signs.crashes.extend((blame::of_exit(draft, service, task) == Blame::Version).then_some(task));
+            } else if task.should_run() && has_had_traffic(draft, service, judgment, task) {
+                signs.replicas.push(task);
+            }
+        }
+        signs.crashes.sort_by_key(|task| (task.life.ended_at, task.id));
+        signs.replicas.sort_by_key(|task| (task.life.ran, task.id));
+        signs.unhealthy = signs.replicas.iter().copied().find(|task| task.status.is_unhealthy());
+        if draft.measurements.evidence.is_some() && !service.spec.mode.is_job() {
+            signs.add_probes(draft, service, since);
+            signs.add_traffic(draft, service, judgment, since, diversion);
+        }
+        signs
+    }
+
+    pub(super) fn are_absent(&self) -> bool {
+        self.crashes.is_empty() && self.unhealthy.is_none() && self.failed_probes.is_empty() && self.paths.is_empty()
+    }
+
+    /// Returns whether the version has answered any request lately, which one that hangs has not.
+    pub(super) fn is_responsive(&self, now: Timestamp) -> bool {
+        self.traffic
+            .as_ref()
+            .and_then(|traffic| traffic.last_success)
+            .is_some_and(|at| now.since(at) < cluster_types::evidence::PROBE_TIMEOUT)
+    }
+
+    /// Probes the replicas in turn. One that has failed is asked again.
+    fn add_probes(&mut self, draft: &mut Draft<'_>, service: &Service, since: Timestamp) {
+        let may_sleep = service.spec.starts_on_request() || service.spec.task.container.sleep_after().is_some();
+        let required = admission::required(service);
+        let Some(request) = admission::request(&service.spec).filter(|_| !may_sleep && required >= Quality::ServerError) else { return };
+        let replies = admission::replies(draft, service, Topic::Watch).unwrap_or_default();
+        let has_failed = |reply: &&Observation| reply.asked >= since && reply.answer().is_some_and(|answer| answer.quality() < required);
+        self.failed_probes = replies.iter().rev().take_while(has_failed).cloned().collect();
+        let interval = if self.failed_probes.is_empty() { WATCH_INTERVAL } else { SUSPICIOUS_WATCH_INTERVAL };
+        let next = replies.last().map_or(draft.now, |last| last.received.plus(interval));
+        if next > draft.now {
+            return draft.judge_at(next, service.id);
+        }
+        let turn = replies.last().map_or(0, |last| last.number) - self.failed_probes.len() as u64;
+        let chosen = usize::try_from(turn).ok().and_then(|turn| turn.checked_rem(self.replicas.len()));
+        chosen.into_iter().for_each(|chosen| admission::probe(draft, service, Topic::Watch, self.replicas[chosen], &request));
+    }
+
+    fn add_traffic(
+        &mut self,
+        draft: &mut Draft<'_>,
+        service: &Service,
+        judgment: &Judgment,
+        since: Timestamp,
+        diversion: Option<Diversion>,
+    ) {
+        self.traffic = watch_traffic(draft, service, judgment, diversion);
+        let Some(traffic) = self.traffic.as_ref().filter(|_| !bug!(FailingPathIgnored)) else { return };
+        let is_recent = |path: &&PathReport| traffic.at.minus(path.failed_ago) >= since;
+        self.paths = traffic.paths.iter().filter(is_recent).filter(|path| fails_more_often(path)).cloned().collect();
+    }
+}
+
+/// Asks the routers to keep reporting the requests of a service, and returns their latest reports.
+pub(super) fn watch_traffic(
+    draft: &mut Draft<'_>,
+    service: &Service,
+    judgment: &Judgment,
+    diversion: Option<Diversion>,
+) -> Option<Arc<Traffic>> {
+    let evidence = draft.measurements.evidence.clone().filter(|_| !service.spec.routes.is_empty())?;
+    let last_earlier = judgment.fallbacks.last().map_or(0, |fallback| fallback.revision);
+    let first_new = first_revision(draft.view, service).max(last_earlier + 1);
+    let query = TrafficQuery { service: service.id, first_new, last_earlier, diversion };
+    let traffic = evidence.traffic(&query);
+    draft.watched.push(query);
+    draft.judge_at(draft.now.plus(WATCH_PERIOD / 2), service.id);
+    traffic
+}
+
+pub(super) fn fails_more_often(path: &PathReport) -> bool {
+    let (now, before) = (path.now.failure_share(), path.before.failure_share());
+    path.streak >= SUSPECT_STREAK && before < 0.5 || now >= SUSPECT_SHARE && now > 2.0 * before
+}
+
+/// Returns how long a task ran before it ended.
+pub(super) fn life_of(task: &Task) -> Duration {
+    task.life.ended.zip(task.life.ran).map_or(Duration::ZERO, |(ended, ran)| ended.since(ran))
+}
+
+/// Returns whether a task has ended in a way that neither its lifecycle nor the earlier version makes normal.
+pub(super) fn is_crash(service: &Service, judgment: &Judgment, task: &Task) -> bool {
+    let spec = &service.spec;
+    let is_exposed = !spec.ports.is_empty() || !spec.routes.is_empty();
+    let is_finished = spec.may_complete() || spec.mode.is_job() || !is_exposed && life_of(task) >= PURPOSEFUL_LIFE;
+    let is_usual = judgment.usual_life.is_some_and(|usual| life_of(task) >= usual / 2);
+    // The version has started elsewhere, so a failure to start is that of the host.
+    task.life.ended.is_some() && task.has_started() && !is_usual && !(task.status.state == TaskState::Complete && is_finished)
+}
+
+/// A task that has started since the update may still be loading, so its failures count only after it has answered
+/// or has had its time.
+fn has_had_traffic(draft: &mut Draft<'_>, service: &Service, judgment: &Judgment, task: &Task) -> bool {
+    let is_connected = task.node.and_then(|node| draft.node(node)).is_some_and(|node| node.status.state == NodeState::Ready);
+    let Some(ran) = task.life.ran.filter(|_| task.status.state == TaskState::Running && is_connected) else { return false };
+    if matches!(judgment.verdict, Verdict::Observing { since, .. } if ran <= since) || draft.now.since(ran) >= START_TIMEOUT {
+        return true;
+    }
+    let may_sleep = service.spec.task.container.sleep_after().is_some();
+    let request = admission::request(&service.spec).filter(|_| !may_sleep);
+    task.status.is_serving() && admission::of(draft, service, task, request.as_ref(), ran).has_passed()
+}
+
+/// Describes the answer to a request: `GET /pay gets status 500`.
+pub(super) fn describe(label: &str, answer: Answer) -> String {
+    format!("{label} gets {answer}")
+}

@@ -1,0 +1,58 @@
+//! What the verdicts of a release's services mean for the release, on its way forward or back.
+
+use std::sync::Arc;
+
+use cluster_types::release::Release;
+use cluster_types::verdict::{Fault, Verdict};
+use cluster_types::{ONE_OFF_LABEL, Service, Version};
+
+/// The state of one service of a release.
+#[derive(Debug, Clone, PartialEq, Eq)]
+pub(crate) enum Member {
+    Serving,
+    Waiting,
+    /// It has failed, and stays as it is.
+    Failed(Fault),
+    /// A user has removed it, or has given it other containers.
+    Replaced(String),
+}
+
+/// Returns the states of the services that a release has changed. `find` returns the service with a name.
+pub(crate) fn forward(release: &Release, find: impl Fn(&str) -> Option<Arc<Service>>) -> Vec<(String, Member)> {
+    let state = |name: &String, since: Version| match (release.services.get(name), find(name)) {
+        (None, _) => Member::Serving,
+        (Some(_), None) => Member::Replaced(format!("{name} was removed")),
+        (Some(wanted), Some(service)) if wanted.is_other_release(&service.spec) => {
+            let verb = if service.history.last().is_some_and(|revision| revision.restores.is_some()) { "rolled back" } else { "changed" };
+            Member::Replaced(format!("{name} was {verb} by {}", service.author.by))
+        }
+        (Some(_), Some(service)) => of_verdict(&service, since),
+    };
+    release.changed.iter().map(|(name, changed)| (name.clone(), state(name, changed.since))).collect()
+}
+
+/// Returns the states of the services that the undoing of a release has returned.
+pub(crate) fn backward(release: &Release, find: impl Fn(&str) -> Option<Arc<Service>>) -> Vec<(String, Member)> {
+    let state = |name: &String| {
+        let Some(service) = find(name) else { return Member::Serving };
+        let left = service.judgment.as_ref().and_then(|judgment| judgment.left.as_ref());
+        // The judge has gone forward again if the version that it has left last is the one that it had returned to.
+        match left.filter(|left| left.version > release.result.returned.1).and_then(|left| left.fault.clone()) {
+            Some(fault) => Member::Failed(fault),
+            None => of_verdict(&service, Version::default()),
+        }
+    };
+    release.result.returned.0.iter().map(|name| (name.clone(), state(name))).collect()
+}
+
+fn of_verdict(service: &Service, since: Version) -> Member {
+    if service.spec.is_internal() || service.spec.labels.contains_key(ONE_OFF_LABEL) {
+        return Member::Serving;
+    }
+    let Some(judgment) = service.current_judgment().filter(|judgment| judgment.target >= since) else { return Member::Waiting };
+    match &judgment.verdict {
+        Verdict::Observing { .. } | Verdict::Proven => Member::Serving,
+        Verdict::Failed(fault) if judgment.stays => Member::Failed(fault.clone()),
+        Verdict::Waiting | Verdict::Failed(_) => Member::Waiting,
+    }
+}

@@ -1,0 +1,73 @@
+//! Whether two versions of a service can run at the same time.
+
+use std::sync::Arc;
+
+use cluster_types::host_use::{tying_path, written_paths};
+use cluster_types::{HostNamespace, MountKind, NetworkMode, Node, ServiceMode, ServiceSpec};
+
+use crate::base::constraint;
+use crate::base::draft::Draft;
+use crate::queries::file_copies;
+use crate::queries::sharing::{data_mounts, shares_data};
+use crate::storage::writers::is_deployed_database;
+
+/// Returns why a new task must wait until the one that it replaces has stopped.
+pub(crate) fn obstacle(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<String> {
+    conflict(draft, spec).or_else(|| lack_of_room(draft, spec))
+}
+
+/// Returns why two containers of a service would harm each other on one host.
+pub(crate) fn conflict(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<String> {
+    if let Some((port, _)) = spec.fixed_host_ports().next() {
+        return Some(format!("only one task per node can use host port {port}"));
+    }
+    if let Some(other) = spec.task.sidecar_of() {
+        return Some(format!("old and new tasks would bind the same ports in the network of service {other}"));
+    }
+    let is_default_order = spec.release_policy().is_some_and(|policy| !policy.has_own_order);
+    sole_writer(draft, spec, is_default_order).or_else(|| use_of_host(spec).filter(|_| is_default_order))
+}
+
+/// A user who has chosen `start-first` accepts two writers on host paths and network shares, unless they are a database's.
+fn sole_writer(draft: &Draft<'_>, spec: &ServiceSpec, is_default_order: bool) -> Option<String> {
+    let of_volume = |name: &str| format!("only one task at a time can write to volume {name}");
+    let of_path = |path: &str| format!("only one task at a time can write to {path}");
+    if let Some(copy) = file_copies::first_changed(draft, spec) {
+        return Some(of_volume(&copy.name));
+    }
+    if shares_data(draft.view, spec) {
+        return None;
+    }
+    if let Some(volume) = spec.task.container.writable_volumes().next() {
+        return Some(of_volume(&volume.name));
+    }
+    match &data_mounts(spec).next()?.kind {
+        MountKind::Volume(volume) if is_default_order => Some(of_volume(&volume.name)),
+        MountKind::Bind { source } if is_default_order => Some(of_path(source)),
+        _ => written_paths(spec).next().filter(|_| is_deployed_database(draft.view, spec)).map(of_path),
+    }
+}
+
+fn use_of_host(spec: &ServiceSpec) -> Option<String> {
+    let isolation = &spec.task.container.isolation;
+    if spec.task.network == NetworkMode::Host {
+        return Some("old and new tasks would bind the same ports in the host's network".to_owned());
+    }
+    let has_host = isolation.privileged || !isolation.devices.is_empty() || isolation.shares.contains(&HostNamespace::Pid);
+    has_host.then(|| "it has access to the host's devices or processes".to_owned())
+}
+
+fn lack_of_room(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<String> {
+    let placement = &spec.task.placement;
+    if placement.max_per_node == 0 {
+        return None;
+    }
+    if let Some(path) = tying_path(spec) {
+        return Some(format!("the new task must run on the host that has {path}, where the limit of replicas may leave no room"));
+    }
+    let ServiceMode::Replicated { replicas } = spec.mode else { return None };
+    let takes = |node: &&Arc<Node>| node.is_schedulable() && constraint::is_eligible(node, placement);
+    let nodes = u64::try_from(draft.nodes().filter(takes).count()).unwrap_or(u64::MAX);
+    let is_full = nodes.saturating_mul(placement.max_per_node) <= replicas;
+    is_full.then(|| format!("every node has reached the max replicas per node ({})", placement.max_per_node))
+}

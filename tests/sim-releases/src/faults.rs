@@ -1,0 +1,88 @@
+//! The faults that are no version's doing.
+
+use std::time::Duration;
+
+use cluster_seeds::SeededRng;
+use cluster_types::Timestamp;
+
+use crate::program::{Request, Resilience};
+use crate::scenario::Scenario;
+
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Fault {
+    /// The host with this index loses its power, and boots again.
+    Reboot(usize),
+    FullDisk(usize),
+    LeaderChange,
+    DatabaseRestart,
+    /// Something outside the cluster fails, which every version needs.
+    ExternalOutage,
+    /// A client keeps sending a request that fails in every version.
+    Attack(Request<'static>),
+}
+
+/// The names of the kinds of faults, for the report.
+pub(crate) const WORDS: [&str; 6] = ["reboots", "full disks", "leader changes", "database restarts", "external outages", "attacks"];
+
+impl Fault {
+    /// Returns the position of its kind in [`WORDS`].
+    pub(crate) fn kind(self) -> usize {
+        match self {
+            Self::Reboot(_) => 0,
+            Self::FullDisk(_) => 1,
+            Self::LeaderChange => 2,
+            Self::DatabaseRestart => 3,
+            Self::ExternalOutage => 4,
+            Self::Attack(_) => 5,
+        }
+    }
+}
+
+/// A fault with its time.
+#[derive(Debug, Clone, Copy)]
+pub(crate) struct Episode {
+    pub(crate) fault: Fault,
+    pub(crate) from: Timestamp,
+    pub(crate) until: Timestamp,
+}
+
+/// Draws the faults of a release that begins at a time.
+pub(crate) fn draw(chance: &mut SeededRng, scenario: &Scenario, hosts: usize, begin: Timestamp) -> Vec<Episode> {
+    let count = if scenario.defect.is_some() { chance.below(2) } else { chance.within(1..=4) };
+    let mut episodes = Vec::new();
+    for _ in 0..count {
+        let fault = match chance.below(7) {
+            0 => Fault::Reboot(chance.index(hosts)),
+            1 => Fault::FullDisk(chance.index(hosts)),
+            2 => Fault::LeaderChange,
+            3 => Fault::DatabaseRestart,
+            4 => Fault::ExternalOutage,
+            _ => Fault::Attack(attack(chance)),
+        };
+        let mut from = begin.plus(if chance.percent(50) { chance.millis(0..=8_000) } else { chance.millis(0..=60_000) });
+        if needs_comparison(fault) {
+            from = from.plus(scenario.loading * 5 + Duration::from_secs(40));
+        }
+        let length = if matches!(fault, Fault::Attack(_)) { chance.millis(500..=60_000) } else { chance.millis(1_000..=25_000) };
+        episodes.extend(can_be_told_apart(fault, scenario).then_some(Episode { fault, from, until: from.plus(length) }));
+    }
+    episodes
+}
+
+fn attack(chance: &mut SeededRng) -> Request<'static> {
+    let requests =
+        [("GET", "/boom", false), ("GET", "/cart", true), ("POST", "/pay", true), ("GET", "/kill", false), ("GET", "/slow", false)];
+    let (method, path, is_malformed) = chance.pick(&requests).unwrap_or(requests[0]);
+    Request { method, path, is_malformed }
+}
+
+/// Returns whether only a comparison tells a fault from a defect. None runs while a rollout counts the exits of its tasks.
+fn needs_comparison(fault: Fault) -> bool {
+    matches!(fault, Fault::ExternalOutage | Fault::Attack(Request { path: "/kill", .. }))
+}
+
+/// An outage that the cluster cannot see looks like a defect if no comparison is possible, or if it breaks only the
+/// containers that have lived through it.
+fn can_be_told_apart(fault: Fault, scenario: &Scenario) -> bool {
+    fault != Fault::ExternalOutage || !scenario.stops_first() && scenario.resilience != Resilience::StaysDisconnected
+}
