@@ -22,8 +22,7 @@ export function problemsOf(services: Service[]): Problem[] {
 /** Returns the state of the worst service, unless a release is under way or a problem is worse. */
 function stateOf({ Latest, Preview }: StackRecord, services: Service[]): string {
   if (Preview?.IsClosing) return "closing";
-  if (Latest?.Result === "in progress") return "deploying";
-  if (Latest?.Result === "undoing") return "undoing";
+  if (Latest?.Result === "in progress") return Latest.FailedService ? "undoing" : "deploying";
   if (services.length === 0) return "removed";
   const states = services.filter(({ Job }) => !Job).map(({ State }) => State.replace(/[ ,]*\d+\/\d+$/, ""));
   const problems = problemsOf(services).map(({ Severity }) => Severity);

@@ -63,6 +63,8 @@ export interface Release {
   Result: string;
   FailedService: string;
   Reason: string;
+  Output: string;
+  ProbationUntil: string | null;
   Notes: string[];
   Changed: string[];
   /** Only the list of a stack's releases has this key. */
@@ -87,6 +89,8 @@ export interface Step {
   Kind: string;
   Name: string;
   Changes: Change[];
+  /** How the service is updated. */
+  Safety: string;
 }
 
 export interface Plan {

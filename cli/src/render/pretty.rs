@@ -33,6 +33,7 @@ pub(crate) fn service(view: &ServiceView, now: Timestamp) -> String {
     if !spec.mode.is_job() {
         lines.push(("updates", config(&spec.update)));
         lines.push(("rollbacks", config(&spec.rollback)));
+        lines.extend(spec.release_policy().map(|policy| ("proof", proof(policy))));
     }
     update(&mut lines, view, now);
     history(&mut lines, view, now);
@@ -193,6 +194,11 @@ fn config(config: &UpdateConfig) -> String {
     let delay = if config.delay.is_zero() { String::new() } else { format!(", delay {}", age::format_elapsed(config.delay)) };
     let monitor = age::format_elapsed(config.monitor);
     format!("{at_once}, {order}{delay}, monitor {monitor}, {action} if the failure ratio exceeds {}", config.max_failure_ratio)
+}
+
+fn proof(policy: &cluster_types::verdict::ReleasePolicy) -> String {
+    let probation = age::format_elapsed(policy.probation.unwrap_or(cluster_types::verdict::DEFAULT_PROBATION));
+    format!("probe {}, probation {probation}, older image {}", policy.probe, policy.older_image())
 }
 
 fn update(lines: &mut Lines, view: &ServiceView, now: Timestamp) {

@@ -1,6 +1,8 @@
 //! Feeds successive polls of a service to the progress tracker, and checks the output and the
 //! outcome.
 
+mod drain;
+
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,11 +10,10 @@ use cluster_client::wait::Reported;
 use cluster_client::{Exit, ServiceView, TaskView};
 use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
 use cluster_types::{
-    Author, FailureAction, HealthState, JobStatus, NodeId, Revision, RolloutOutcome, RolloutReport, RolloutScope, Schedule, ServiceMode,
+    Author, FailureAction, HealthState, JobStatus, Revision, RolloutOutcome, RolloutReport, RolloutScope, Schedule, ServiceMode,
     TaskHealth, TaskState, Timestamp, UpdateState, UpdateStatus, Version,
 };
 
-use super::drain::DrainProgress;
 use super::progress::{Progress, ProgressUpdate, WaitGoal, WaitOutcome};
 use crate::render::color::Colors;
 use crate::render::error::error;
@@ -514,60 +515,6 @@ fn a_scheduled_job_reports_its_next_run_instead_of_waiting() {
     Arc::make_mut(&mut view.service.spec).schedule = Some(schedule);
     insta::assert_snapshot!(describe_outcome(&Progress::new(goal()).poll(&view, &[], Duration::ZERO)), @r#"Finished("web is next scheduled to run at 2025-11-24T16:00:00Z", Some("run it now: cluster service restart web"))"#);
     assert_eq!(Progress::new(WaitGoal { run: Some(1), ..goal() }).poll(&view, &[], Duration::ZERO).verdict, WaitOutcome::InProgress);
-}
-
-#[test]
-fn drain_progress_reports_moving_and_unmovable_tasks() {
-    let here = |number, slot, state| task(number, slot, state, None);
-    let there = |number, slot, state, error| {
-        let mut view = task(number, slot, state, error);
-        let node = NodeId::from_bits(99);
-        (view.task.node, view.node_hostname) = if state > TaskState::Pending { (Some(node), "n2".into()) } else { (None, String::new()) };
-        view
-    };
-    let node = here(1, 1, TaskState::Running).task.node.unwrap();
-    let mut drain = DrainProgress::new(node, "n1", false);
-    let running = |slots: &[u64]| slots.iter().map(|slot| here(u128::from(*slot), *slot, TaskState::Running)).collect::<Vec<_>>();
-    let mut said = String::new();
-    let mut look = |drain: &mut DrainProgress, seconds: u64, tasks: Vec<TaskView>| {
-        let step = drain.observe(&tasks, &Default::default(), Duration::from_secs(seconds));
-        said.push_str(&step.lines.iter().map(|line| format!("{seconds} s  {line}\n")).collect::<String>());
-        (step.running, step.goal, step.verdict)
-    };
-    assert_eq!(look(&mut drain, 0, running(&[1, 2, 3])), (0, 3, WaitOutcome::InProgress));
-    look(&mut drain, 1, [running(&[1, 2, 3]), vec![there(4, 1, TaskState::Preparing, None)]].concat());
-    look(&mut drain, 2, [running(&[1, 2, 3]), vec![there(4, 1, TaskState::Running, None)]].concat());
-    look(
-        &mut drain,
-        3,
-        [running(&[2, 3]), vec![there(4, 1, TaskState::Running, None), there(5, 2, TaskState::Pending, Some("n2: 1 GiB short"))]].concat(),
-    );
-    let late = error(&drain.clone().timeout_failure(Duration::from_secs(60)), Colors(false));
-    insta::assert_snapshot!(late, @"
-    error[E0307]: n1 still has 2 tasks after 1 m 0 s
-      cause: web.2: cannot move: n2: 1 GiB short
-             web.3: waiting for its turn
-      fix:   make room on another node, then keep waiting: cluster node drain n1     or cancel the drain: cluster node update --availability active n1
-      The drain continues in the background, and no new tasks are scheduled on the node.
-    ");
-    let step = drain.observe(
-        &[there(4, 1, TaskState::Running, None), there(6, 2, TaskState::Running, None)],
-        &Default::default(),
-        Duration::from_secs(9),
-    );
-    said.push_str(&step.lines.join("\n"));
-    insta::assert_snapshot!(said, @"
-    0 s  web.1: waiting for its turn
-    0 s  web.2: waiting for its turn
-    0 s  web.3: waiting for its turn
-    1 s  web.1: -> n2: preparing
-    2 s  web.1: -> n2: running, but not ready for traffic yet
-    3 s  web.2: cannot move: n2: 1 GiB short
-    3 s  web.1: moved to n2
-    web.2: moved to n2
-    web.3: stopped
-    ");
-    insta::assert_snapshot!(describe_outcome(&step), @r#"Finished("n1 is drained after 9.0 s: 3 tasks have left it", Some("to schedule tasks on it again: cluster node update --availability active n1"))"#);
 }
 
 /// The task keeps running, and the output of its readiness check is reported as the cause.

@@ -75,7 +75,7 @@ fn update_judgment(draft: &mut Draft<'_>, service: &Service) {
     };
     let is_new = service.judgment.as_ref().is_none_or(|stored| stored.target != judgment.target);
     // The rest reads the view, which lacks what this pass has done to the service. The next pass follows at once.
-    if is_new || draft.has_touched(service.id) {
+    if is_new || draft.has_changed(service.id) {
         draft.judge_again(service.id);
     } else {
         advance(draft, service, &mut judgment);

@@ -32,6 +32,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::time::Duration;
 
+use cluster_types::verdict::ReleasePolicy;
 use cluster_types::{FileKind, Named, NamedContent, NetworkSpec, NodeSpec, ServiceSpec, limits};
 
 use self::syntax::Quoted;
@@ -68,6 +69,7 @@ pub fn service(spec: &ServiceSpec) -> Vec<Problem> {
     labels(&mut problems, &spec.labels);
     check_service_policies(spec).unwrap_or_else(|why| problems.add("settings.backups", why));
     spec.settings.alerts.check().unwrap_or_else(|(key, why)| problems.add("settings.alerts", format!("{key}: {why}")));
+    spec.settings.release.iter().try_for_each(ReleasePolicy::check).unwrap_or_else(|why| problems.add("settings.release", why));
     spec.declared_database().map(drop).unwrap_or_else(|why| problems.add("labels", why));
     job::check(&mut problems, spec);
     problems.within("task", |problems| task::check(problems, &spec.task));

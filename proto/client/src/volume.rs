@@ -196,6 +196,7 @@ impl VolumeView {
             "MovesTo": Some(&self.moves_to).filter(|node| !node.is_empty()),
             "Generation": self.volume.generation.map(|generation| generation.to_string()),
             "Missing": self.volume.is_missing,
+            "WrittenBy": serde_json::Map::from_iter(self.volume.written_by.iter().map(|(service, it)| (service.clone(), json!(it.image)))),
             "Tasks": self.users,
             "Services": self.services,
             "UsageData": size,

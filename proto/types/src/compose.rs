@@ -19,11 +19,12 @@ pub use upload::{Upload, UploadStorage};
 
 /// The settings of a container from a Compose file. Their presence also selects Compose's behavior
 /// for names, addresses, health checks and exit codes.
-///
-/// Unknown fields are ignored, because the records of running containers can have one that only managers used.
 #[derive(Debug, Clone, PartialEq, Eq, Default, Serialize, Deserialize)]
-#[serde(default)]
+#[serde(deny_unknown_fields, default)]
 pub struct ComposeOptions {
+    /// A setting of the managers, which the nodes' records of containers from before format 28 have. It is read and dropped.
+    #[serde(rename = "has_probation", skip_serializing, deserialize_with = "discard")]
+    pub retired: (),
     /// The name that Compose gives the containers, without the replica number, such as `shop-web`.
     pub container_prefix: String,
     /// The `container_name`, or empty if the containers have generated names.
@@ -200,6 +201,10 @@ pub fn dns_label(text: &str) -> String {
 pub fn is_resolvable_name(name: &str) -> bool {
     let is_label = |label: &str| (1..=63).contains(&label.len()) && label.bytes().all(|byte| byte.is_ascii_graphic() && byte != b'#');
     name.len() <= 253 && name.strip_suffix('.').unwrap_or(name).split('.').all(is_label)
+}
+
+fn discard<'de, D: serde::Deserializer<'de>>(value: D) -> Result<(), D::Error> {
+    serde::de::IgnoredAny::deserialize(value).map(drop)
 }
 
 #[cfg(test)]

@@ -18,6 +18,9 @@ use crate::{FailureAction, ServiceSpec, Timestamp, UpdateConfig, UpdateOrder, Ve
 /// How long the leader watches a version after it has begun to serve.
 pub const DEFAULT_PROBATION: Duration = Duration::from_secs(600);
 
+/// The longest probation.
+const MAX_PROBATION: Duration = Duration::from_secs(86_400);
+
 /// The label of the temporary services with which the judge compares two versions. Its value is
 /// the ID of the service that is judged.
 pub const COMPARISON_LABEL: &str = "cluster.comparison";
@@ -67,6 +70,16 @@ impl ProbePath {
     }
 }
 
+impl std::fmt::Display for ProbePath {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.write_str(match self {
+            Self::Root => "auto",
+            Self::Path(path) => path,
+            Self::Off => "off",
+        })
+    }
+}
+
 impl std::str::FromStr for ProbePath {
     type Err = String;
 
@@ -82,6 +95,29 @@ impl std::str::FromStr for ProbePath {
 }
 
 impl ReleasePolicy {
+    /// Checks the limits of the settings.
+    pub fn check(&self) -> Result<(), String> {
+        if self.probation.is_some_and(|length| length > MAX_PROBATION) {
+            return Err("the probation is longer than 24 hours: shorten it".to_owned());
+        }
+        match &self.probe {
+            ProbePath::Path(path) if path.parse().as_ref() != Ok(&self.probe) => {
+                Err("the probe's path is invalid: use a URL-encoded path such as /up".to_owned())
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Returns the word for [`Self::allows_older_image`].
+    #[must_use]
+    pub fn older_image(&self) -> &'static str {
+        match self.allows_older_image {
+            Some(true) => "allow",
+            Some(false) => "refuse",
+            None => "auto",
+        }
+    }
+
     /// Parses the value of [`Self::allows_older_image`].
     pub fn parse_older_image(text: &str) -> Result<Option<bool>, String> {
         match text {
@@ -302,6 +338,7 @@ mod tests {
         assert_eq!("/up?full=1".parse(), Ok(ProbePath::Path("/up?full=1".to_owned())));
         for text in ["up", "", "/a b", "/a\r\nX: y", "/é", "http://other/", &"/a".repeat(600)] {
             assert!(text.parse::<ProbePath>().is_err(), "{text}");
+            assert!(ReleasePolicy { probe: ProbePath::Path(text.to_owned()), ..ReleasePolicy::default() }.check().is_err(), "{text}");
         }
     }
 

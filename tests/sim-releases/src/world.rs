@@ -76,9 +76,9 @@ impl World {
         let warm = self.now.plus(WARM_UP);
         while self.now < warm {
             self.step()?;
+            // The first containers may have started before their database.
+            self.hosts.reconnect();
         }
-        // The first containers may have started before their database.
-        self.hosts.reconnect();
         ORDINARY.into_iter().for_each(|request| self.router.accept(request, self.now));
         self.step()?;
         self.router.failures.clear();
@@ -220,7 +220,9 @@ impl World {
         let is_held =
             self.hosts.converted.is_some() && (is_failed || matches!(defect, Defect::WorkerExitsAfter(_)) && self.runs(WORKER, EARLIER));
         let has_returned = self.runs(WEB, EARLIER) && self.runs(WORKER, EARLIER);
-        if !is_held && !has_returned {
+        // A return that meets an outage which the cluster cannot see finds that the earlier version fails too.
+        let has_given_up = state == Some(ReleaseState::UndoFailed) && self.episodes.iter().any(|it| it.fault == Fault::ExternalOutage);
+        if !is_held && !has_returned && !has_given_up {
             return Err(violation("wrong success", format!("a broken release has stayed as {state:?}: {}", self.verdicts)));
         }
         if is_held || !self.episodes.is_empty() {

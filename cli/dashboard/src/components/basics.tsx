@@ -70,7 +70,7 @@ export function Card({ title, actions, children }: Titled): VNode {
 
 const TONES = {
   good: /^(ok|ready|active|running|valid|resolved|complete|verified|healthy|succeeded)/i,
-  bad: /^(critical|down|fail|rejected|unhealthy|ended|unreachable|orphaned|port closed|undo failed|missing|host down)/i,
+  bad: /^(critical|down|fail|rejected|unhealthy|ended|unreachable|orphaned|port closed|missing|host down)/i,
   warn: /^(warning|degraded|pause|rolling|rollback|undoing|undone|pending|drain|disconnected|unknown|open|overdue|waiting|not ready)/i,
   busy: /^(updating|canary|new|assigned|accepted|preparing|starting|ordered|in progress|deploying|closing)/i,
 };

@@ -50,13 +50,14 @@ export function Steps({ steps }: { steps: Step[] }): VNode {
   if (steps.length === 0) return <p class="muted">There are no differences.</p>;
   return (
     <div class="steps">
-      {steps.map(({ Action, Kind, Name, Changes: changes }) => (
+      {steps.map(({ Action, Kind, Name, Changes: changes, Safety }) => (
         <div class={Action}>
           <p>
             <span class={`badge ${TONES[Action]}`}>{sentence(Action)}</span> <span class="muted">{Kind}</span>{" "}
             <strong>{Name}</strong>
           </p>
           <Changes changes={changes} isPlain={Action === "create"} />
+          {Safety && <p class="muted">{sentence(Safety)}</p>}
         </div>
       ))}
     </div>

@@ -34,11 +34,13 @@ export function Provenance({ release: { Commit, CreatedAt, By } }: { release: Re
 }
 
 /** Says why a release has not succeeded, and what was not undone. */
-export function Outcome({ release: { Result, FailedService, Reason, Notes } }: { release: Release }): VNode | null {
+export function Outcome({ release }: { release: Release }): VNode | null {
+  const { Result, FailedService, Reason, Output, Notes } = release;
   if (!Reason && Notes.length === 0) return null;
   return (
-    <div class={`notice ${Result.includes("failed") ? "bad" : Result.startsWith("undo") ? "warn" : "plain"}`}>
+    <div class={`notice ${Result === "failed" ? "bad" : "warn"}`}>
       {Reason && <p>{FailedService && !Reason.includes(FailedService) ? `${FailedService}: ${Reason}` : Reason}</p>}
+      {Output && <pre class="output">{Output}</pre>}
       {Notes.map((note) => (
         <p>{note}</p>
       ))}
@@ -63,7 +65,7 @@ export function Releases({ releases: { data, failure } }: { releases: Resource<R
 
 function ReleaseItem({ release, all }: { release: Release; all: Release[] }): VNode {
   const [isOpen, setOpen] = useState(false);
-  const { Stack, Number, Result, Current } = release;
+  const { Stack, Number, Result, Current, ProbationUntil } = release;
   return (
     <article class="item release" aria-label={`Release ${Number}`}>
       <header>
@@ -76,6 +78,7 @@ function ReleaseItem({ release, all }: { release: Release; all: Release[] }): VN
           <Provenance release={release} />
         </p>
         <div class="row end">
+          {ProbationUntil && <span class="muted">On probation until {time(ProbationUntil)}</span>}
           {Current && <span class="tag">Current</span>}
           {!Current && Result === "succeeded" && <ActionButton action={rollBackStack(Stack, Number)} />}
           <button aria-expanded={isOpen} onClick={() => setOpen(!isOpen)}>

@@ -69,7 +69,7 @@ function KnownStack({ stack, tab }: { stack: Stack; tab: string }): VNode {
   );
 }
 
-function Header({ stack: { Name, State, Routes, Services, Latest, Preview } }: { stack: Stack }): VNode {
+function Header({ stack: { Name, State, Routes, Services, Latest, Current, Preview } }: { stack: Stack }): VNode {
   // A promotion needs a service that both stacks have.
   const keys = ({ Name, Services }: Pick<Stack, "Name" | "Services">) =>
     Services.map((service) => service.Name.slice(Name.length + 1));
@@ -80,7 +80,7 @@ function Header({ stack: { Name, State, Routes, Services, Latest, Preview } }: {
   const actions = (
     <>
       {Preview && !Preview.IsClosing && <ActionButton action={closePreview(Name)} />}
-      {Latest && Latest.Number > 1 && !["undoing", "undone"].includes(Latest.Result) && (
+      {Latest && Latest.Number > 1 && Latest.Number === Current?.Number && (
         <ActionButton action={rollBackStack(Name)} />
       )}
       {!Preview && sources.length > 0 && <ActionButton action={promoteStack(Name, "from", sources)} />}

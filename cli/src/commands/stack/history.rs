@@ -3,6 +3,7 @@
 use clap::Args;
 use cluster_client::releases::{self, ReleaseView};
 use cluster_client::{Client, Exit, Failure, rfc3339};
+use cluster_types::Timestamp;
 
 use super::table::stack_services;
 use crate::print;
@@ -92,6 +93,7 @@ async fn rows(client: &Client, stack: &str) -> Result<Vec<ReleaseRow>, Failure> 
 }
 
 fn describe(ReleaseView { created, author, content }: &ReleaseView) -> String {
+    let probation = (content.probation_until_ms > 0).then(|| format!("until {}", rfc3339(Timestamp(content.probation_until_ms))));
     let facts = [
         ("Release", format!("{} of {}", content.number, content.stack)),
         ("Change", content.origin.clone()),
@@ -100,13 +102,15 @@ fn describe(ReleaseView { created, author, content }: &ReleaseView) -> String {
         ("Commit", content.commit.clone()),
         ("Message", author.message.clone()),
         ("Result", content.state.clone()),
+        ("Watched", probation.unwrap_or_default()),
         ("Failed", content.service.clone()),
         ("Reason", content.reason.clone()),
     ];
+    let output = content.output.lines().map(|line| ("Output", line.to_owned()));
     let notes = content.notes.iter().map(|note| ("Note", note.clone()));
     let images = std::collections::BTreeMap::from_iter(&content.images)
         .into_iter()
         .map(|(name, image)| ("Image", format!("{name}: {}", short_pin(image))));
-    let lines = facts.into_iter().chain(notes).chain(images).filter(|(_, text)| !text.is_empty());
+    let lines = facts.into_iter().chain(output).chain(notes).chain(images).filter(|(_, text)| !text.is_empty());
     lines.map(|(label, text)| format!("{:<9}{}\n", format!("{label}:"), sanitize(&text))).collect::<String>() + "\nChanges:\n"
 }

@@ -60,6 +60,7 @@ pub(crate) struct Draft<'a> {
     wake_at: Option<Timestamp>,
     touched_nodes: BTreeSet<NodeId>,
     touched_services: BTreeSet<ServiceId>,
+    changed_services: BTreeSet<ServiceId>,
     carry: Dirty,
 }
 
@@ -115,6 +116,7 @@ impl<'a> Draft<'a> {
             wake_at: None,
             touched_nodes: BTreeSet::new(),
             touched_services: BTreeSet::new(),
+            changed_services: BTreeSet::new(),
             carry: Dirty::default(),
         }
     }
@@ -209,8 +211,8 @@ impl<'a> Draft<'a> {
     }
 
     /// Returns whether this pass has changed a service or one of its tasks, so that the view is behind.
-    pub(crate) fn has_touched(&self, service: ServiceId) -> bool {
-        self.touched_services.contains(&service)
+    pub(crate) fn has_changed(&self, service: ServiceId) -> bool {
+        self.changed_services.contains(&service)
     }
 
     /// Returns whether new containers would probably fail on a node, whatever they run.
@@ -221,7 +223,9 @@ impl<'a> Draft<'a> {
 
     /// Returns the services that the judge must look at, and keeps the timers of the others.
     pub(crate) fn judgments_due(&mut self) -> BTreeSet<ServiceId> {
-        let mut due = self.services_due();
+        let (view, mut due) = (self.view, self.services_due());
+        let released = self.dirty.stacks.iter().filter_map(|stack| view.releases_of(stack).last()).flat_map(|(_, it)| it.services.keys());
+        due.extend(released.filter_map(|name| Some(view.service_by_name(name)?.id)));
         for (service, at) in &self.dirty.judged {
             if *at <= self.now {
                 due.insert(*service);
@@ -308,6 +312,11 @@ impl<'a> Draft<'a> {
     pub(crate) fn touch(&mut self, service: ServiceId) {
         self.touched_services.insert(service);
         self.slots.remove(&service);
+    }
+
+    fn mark_changed(&mut self, service: ServiceId) {
+        self.changed_services.insert(service);
+        self.touch(service);
     }
 
     // Recording decisions.
@@ -456,7 +465,7 @@ impl<'a> Draft<'a> {
             Change::Service(id, step) => self.step_service(*id, step),
             Change::Remove { key: ObjectKey::Task(id), .. } => {
                 if let Some(task) = self.view.task(*id) {
-                    self.touch(task.service);
+                    self.mark_changed(task.service);
                 }
                 self.tasks.insert(*id, None);
             }
@@ -468,7 +477,7 @@ impl<'a> Draft<'a> {
     }
 
     fn push_new(&mut self, task: Arc<Task>) {
-        self.touch(task.service);
+        self.mark_changed(task.service);
         self.carry.services.insert(task.service);
         self.created.entry(task.service).or_default().push(task.id);
         self.steps.push(Step::Create(task.id));
@@ -480,7 +489,7 @@ impl<'a> Draft<'a> {
     fn step_task(&mut self, id: TaskId, step: &TaskStep) -> bool {
         let is_new = self.view.task(id).is_none();
         let Some(task) = self.task(id) else { return false };
-        self.touch(task.service);
+        self.mark_changed(task.service);
         // The change may be rejected when it is applied. That produces no event, so we keep the
         // service dirty for the next pass.
         self.carry.services.insert(task.service);
@@ -505,7 +514,7 @@ impl<'a> Draft<'a> {
         let mut next = Service::clone(&service);
         step.apply_to(&mut next);
         self.services.insert(id, Arc::new(next));
-        self.touch(id);
+        self.mark_changed(id);
     }
 }
 

@@ -13,8 +13,7 @@ use cluster_types::verdict::{Comparison, ComparisonState, DEFAULT_PROBATION, Fau
 use cluster_types::{Service, ServiceSpec, Task, TaskState, Timestamp, bug};
 
 use super::copies::{self, Role};
-use super::probation::{has_broken_request, is_breakdown, is_undisturbed, stopped_for_good};
-use super::signs::{Signs, describe, is_crash, life_of};
+use super::signs::{Signs, describe, expected, has_broken_request, is_breakdown, is_crash, life_of, stopped_for_good};
 use super::statistics::{Tally, is_clearly_worse};
 use crate::base::draft::Draft;
 use crate::base::evidence::{Observation, Party, Topic};
@@ -37,8 +36,8 @@ const QUICK_ROUNDS: u64 = 24;
 const ROUND_INTERVALS: (Duration, Duration) = (Duration::from_millis(150), Duration::from_secs(1));
 
 /// How many rounds a round counts for in which the new version gives no response, while the earlier one is quick.
-/// Such a round takes long, or needs a restart.
-const MUTE_WEIGHT: u64 = 4;
+/// Such a round takes long, or needs a restart. A fresh container gets a second chance, and a replica has had its own.
+const MUTE_WEIGHTS: (u64, u64) = (4, 7);
 
 /// The interval of a health check that does not set one.
 const DEFAULT_CHECK_INTERVAL: Duration = Duration::from_secs(30);
@@ -56,7 +55,8 @@ pub(super) fn begin(draft: &mut Draft<'_>, service: &Service, judgment: &mut Jud
     let Some(node) = nodes.find(|node| !draft.is_unfit(*node) && draft.node(*node).is_some_and(|node| node.is_schedulable())) else {
         return draft.judge_at(draft.now.plus(ROUND_INTERVALS.1), service.id);
     };
-    let age = signs.replicas.first().and_then(|task| task.life.ran).map(|ran| draft.now.since(ran));
+    let running = view.tasks_of_service(service.id).filter(|task| task.should_run() && task.spec_version >= judgment.target);
+    let age = signs.replicas.iter().copied().chain(running).filter_map(|task| task.life.ran).min().map(|ran| draft.now.since(ran));
     let time_to_fail = signs.crashes.last().map(|task| life_of(task)).or(age).unwrap_or_default();
     let until = draft.now.plus((MIN_LENGTH + time_to_fail.mul_f32(1.5)).min(DEFAULT_PROBATION));
     let has_started = copies::start(draft, service, &[(Role::Current, &service.spec), (Role::Earlier, earlier)], Some(node));
@@ -200,8 +200,7 @@ impl Trial<'_, '_> {
             })
         };
         let mut replays = Vec::from_iter(self.signs.paths.iter().filter_map(of_path).take(MAX_REPLAYED_PATHS));
-        let required = admission::required(self.service);
-        replays.extend(own.zip(earlier).filter(|_| required >= Quality::ServerError).map(|(own, earlier)| Replay {
+        replays.extend(own.zip(earlier).zip(expected(self.service)).map(|((own, earlier), required)| Replay {
             path: None,
             label: format!("GET {}", own.path()),
             requests: [own, earlier],
@@ -214,7 +213,10 @@ impl Trial<'_, '_> {
     /// Sends a request to both versions in rounds, and returns the description of a clear difference.
     fn replay(&self, draft: &mut Draft<'_>, replay: &Replay) -> Option<(String, String)> {
         let replicas = self.signs.unhealthy.iter().chain(&self.signs.replicas).copied();
-        let replica = replicas.filter(|_| !replay.is_harmful).find(|task| is_undisturbed(draft, self.service, self.judgment, task));
+        // Each of them has answered a probe since the last outage, but perhaps no other request.
+        let replica = replicas
+            .filter(|_| !replay.is_harmful)
+            .find(|task| replay.path.is_none() || blame::outage_during(draft, self.service, task).is_none());
         let fresh = self.rounds(draft, replay, [Party::Fresh, Party::EarlierWithFresh], self.containers.fresh);
         let of_replica = self.rounds(draft, replay, [Party::Replica, Party::EarlierWithReplica], replica);
         let is_calm = self.is_earlier_calm(draft);
@@ -222,7 +224,9 @@ impl Trial<'_, '_> {
             new.answer().is_some_and(|answer| answer.quality() > Quality::ServerError || is_breakdown(answer, self.signs, draft.now))
         };
         let of_replica = Vec::from_iter(of_replica.iter().filter(shows_breakdown).filter(|_| replica.is_some()).cloned());
-        let rounds = [fresh, of_replica].into_iter().find(|rounds| is_worse(rounds, replay.required, is_calm))?;
+        let (rounds, _) = [(fresh, MUTE_WEIGHTS.0), (of_replica, MUTE_WEIGHTS.1)]
+            .into_iter()
+            .find(|(rounds, mute_weight)| is_worse(rounds, replay.required, is_calm.then_some(*mute_weight)))?;
         let (new, earlier) = rounds.iter().rfind(|(new, _)| new.answer().is_some_and(|answer| answer.quality() < replay.required[0]))?;
         let reason = format!("{}, while the previous version gives {}", describe(&replay.label, new.answer()?), earlier.answer()?);
         Some((reason, new.output().to_owned()))
@@ -335,7 +339,7 @@ impl Trial<'_, '_> {
             }
         }
         let interval = self.service.spec.task.container.health.interval.unwrap_or(DEFAULT_CHECK_INTERVAL);
-        let replica = self.signs.unhealthy.filter(|task| is_undisturbed(draft, self.service, self.judgment, task))?;
+        let replica = self.signs.unhealthy.filter(|task| blame::outage_during(draft, self.service, task).is_none())?;
         let has_had_its_chance = draft.now.since(earlier.life.ran?) > interval + PROBE_TIMEOUT / 2;
         let output = replica.status.health.as_ref()?.output.clone();
         let reason = format!("{}, while the previous version is healthy", explain::stuck(draft, self.service, replica, "unhealthy"));
@@ -343,15 +347,16 @@ impl Trial<'_, '_> {
     }
 }
 
-/// Returns whether the new version has clearly failed more rounds than the earlier one.
-fn is_worse(rounds: &[(Observation, Observation)], required: [Quality; 2], is_calm: bool) -> bool {
+/// Returns whether the new version has clearly failed more rounds than the earlier one. Without `mute_weight`, a round
+/// without a response does not count.
+fn is_worse(rounds: &[(Observation, Observation)], required: [Quality; 2], mute_weight: Option<u64>) -> bool {
     let mut tallies = [Tally::default(); 2];
     for (new, earlier) in rounds {
         let Some((answer, earlier_answer)) = new.answer().zip(earlier.answer()) else { continue };
         let is_quick = earlier.received.since(earlier.asked) < PROBE_TIMEOUT / 5;
-        let weight = match answer.quality() {
-            Quality::Absent | Quality::Mute if !is_calm || !is_quick => 0,
-            Quality::Mute => MUTE_WEIGHT,
+        let weight = match (answer.quality(), mute_weight.filter(|_| is_quick)) {
+            (Quality::Absent | Quality::Mute, None) => 0,
+            (Quality::Mute, Some(weight)) => weight,
             _ => 1,
         };
         let has_failed = [answer.quality() < required[0], earlier_answer.quality() < required[1] && !bug!(EarlierFailuresIgnored)];

@@ -1,5 +1,6 @@
 //! Begins the judgment of a change, and keeps the facts about the version that it replaces.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
@@ -108,16 +109,21 @@ fn of_return(view: &View, service: &Service, last: &Judgment, mut new: Judgment)
     Judgment { left: Some(LeftVersion { version: last.target, has_served, fault }), ..new }
 }
 
-/// Returns the average life of a version's containers, if several of them have lately exited by themselves.
+/// Returns the average life of a version's containers, if they keep exiting by themselves.
 fn usual_life(draft: &Draft<'_>, service: &Service, spec: &ServiceSpec) -> Option<Duration> {
-    let life = |task: &Task| {
-        let ended = task.life.ended.filter(|ended| draft.now.since(*ended) <= EXIT_MEMORY)?;
-        let is_own =
-            draft.spec_of(task).is_some_and(|it| !needs_restart(it, spec)) && !task.status.cause().is_some_and(|it| it.is_host_fault());
-        task.life.ran.filter(|_| is_own).map(|ran| ended.since(ran))
+    let is_own = |task: &&Arc<Task>| draft.spec_of(task).is_some_and(|it| !needs_restart(it, spec));
+    let tasks = Vec::from_iter(draft.view.tasks_of_service(service.id).filter(is_own));
+    let calm_since = blame::latest_outage(draft, service).map(|outage| outage.ended).max(Some(draft.now.minus(EXIT_MEMORY)));
+    let life = |task: &&Arc<Task>| {
+        let ended =
+            task.life.ended.filter(|ended| Some(*ended) > calm_since && !task.status.cause().is_some_and(|it| it.is_host_fault()))?;
+        Some(ended.since(task.life.ran?))
     };
-    let lives = Vec::from_iter(draft.view.tasks_of_service(service.id).filter_map(|task| life(task)));
-    let count = u32::try_from(lives.len()).ok().filter(|count| *count > 1)?;
+    let lives = Vec::from_iter(tasks.iter().filter_map(life));
+    let running = tasks.iter().filter(|task| task.status.state == TaskState::Running).filter_map(|task| task.life.ran);
+    let longest = *lives.iter().max()?;
+    let has_recovered = running.min().is_some_and(|ran| draft.now.since(ran) > 2 * longest);
+    let count = u32::try_from(lives.len()).ok().filter(|count| *count > 1 && !has_recovered)?;
     Some(lives.into_iter().sum::<Duration>() / count)
 }
 

@@ -7,13 +7,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
-use cluster_types::evidence::{Answer, PathReport, Quality};
+use cluster_types::evidence::{Answer, PathReport};
 use cluster_types::privileges::DASHBOARD_STACK;
 use cluster_types::verdict::{ComparisonState, DEFAULT_PROBATION, Fault, FaultKind, Judgment, Verdict};
 use cluster_types::{Lifecycle, Service, ServiceSpec, Task, Timestamp, UpdateOrder, bug, stack_of};
 
 use super::comparison;
-use super::signs::{Signs, describe};
+use super::signs::{Signs, describe, has_broken_request, is_breakdown, stopped_for_good};
 use crate::base::draft::Draft;
 use crate::base::evidence::{Observation, Party, Topic};
 use crate::queries::sharing::{allows_older_image, data_mounts};
@@ -30,9 +30,6 @@ const MAX_FAILED_PROBES: usize = 3;
 
 /// The time between two of those requests.
 const REPLAY_INTERVAL: Duration = Duration::from_secs(1);
-
-/// How long after a crash the routers' reports show the requests that it has broken off.
-pub(super) const REPORT_LAG: Duration = Duration::from_secs(1);
 
 /// Returns whether a failure of a change could be undone.
 pub(super) fn has_way_back(view: &View, service: &Service, judgment: &Judgment) -> bool {
@@ -86,11 +83,6 @@ pub(super) fn watch(draft: &mut Draft<'_>, service: &Service, judgment: &mut Jud
     None
 }
 
-/// Returns a crashed task that its restart policy leaves down.
-pub(super) fn stopped_for_good<'v>(signs: &Signs<'v>) -> Option<&'v Arc<Task>> {
-    signs.crashes.iter().copied().find(|task| task.should_run() && task.not_before.is_none())
-}
-
 /// Returns the earlier spec if a container of it may run beside the replicas.
 fn comparable<'v>(draft: &Draft<'v>, service: &Service, judgment: &Judgment) -> Option<&'v Arc<ServiceSpec>> {
     let (view, spec) = (draft.view, &service.spec);
@@ -104,42 +96,25 @@ fn comparable<'v>(draft: &Draft<'v>, service: &Service, judgment: &Judgment) -> 
     (is_allowed && is_data_safe && can_overlap(spec) && can_overlap(&earlier_now)).then_some(earlier)
 }
 
-/// Returns whether a replica has never lost a dependency. One that has may keep failing in any version, for example
-/// with connections that it does not renew.
-pub(super) fn is_undisturbed(draft: &Draft<'_>, service: &Service, judgment: &Judgment, replica: &Task) -> bool {
-    let served = if let Verdict::Observing { since, .. } = judgment.verdict { since } else { judgment.began };
-    let since = served.max(replica.life.ran.unwrap_or(served));
-    let is_fit = replica.node.is_some_and(|node| !draft.is_unfit(node));
-    is_fit
-        && blame::latest_outage(draft, service)
-            .is_none_or(|outage| outage.restarted.is_some_and(|at| at <= since) && outage.ended <= draft.now)
-}
-
-/// Returns whether a request that may have caused a crash has been broken off, or `None` until the routers have
-/// reported. `counts` selects the paths whose requests could have.
-pub(super) fn has_broken_request(signs: &Signs<'_>, service: &Service, crash: &Task, counts: impl Fn(&PathReport) -> bool) -> Option<bool> {
-    let ended = crash.life.ended.unwrap_or_default();
-    let Some(traffic) = signs.traffic.as_ref().filter(|_| !service.spec.routes.is_empty()) else { return Some(false) };
-    let is_near = |path: &PathReport| path.broken_ago.is_some_and(|ago| traffic.at.minus(ago).plus(5 * REPORT_LAG) >= ended);
-    (traffic.at >= ended.plus(REPORT_LAG)).then(|| traffic.paths.iter().any(|path| is_near(path) && counts(path)))
-}
-
-fn judge_alone(draft: &mut Draft<'_>, service: &Service, judgment: &Judgment, signs: &Signs<'_>) -> Option<Fault> {
+fn judge_alone(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment, signs: &Signs<'_>) -> Option<Fault> {
     draft.judge_at(draft.now.plus(REPLAY_INTERVAL), service.id);
     // A request that the earlier version never answered may crash that one too.
-    let is_unprovoked = |crash: &&&Arc<Task>| has_broken_request(signs, service, crash, |path| path.before.succeeded == 0) == Some(false);
-    if let Some(crash) = signs.crashes.iter().filter(is_unprovoked).nth(MAX_CRASHES - 1) {
+    let is_provoked = |crash: &Task| has_broken_request(signs, service, crash, |path| path.before.succeeded == 0);
+    if signs.crashes.last().is_some_and(|crash| is_provoked(crash) == Some(true)) {
+        // The routers forget that request soon.
+        judgment.dismissed = draft.view.index();
+    } else if let Some(crash) = signs.crashes.iter().filter(|crash| is_provoked(crash) == Some(false)).nth(MAX_CRASHES - 1) {
         return Some(explain::exit_fault(draft, service, crash, FaultKind::Probation));
     }
-    if !signs.replicas.iter().all(|replica| is_undisturbed(draft, service, judgment, replica)) {
-        return None;
-    }
     let replica = signs.unhealthy.or(signs.replicas.first().copied())?;
-    let (reason, output) = if signs.unhealthy.is_some() {
-        let output = replica.status.health.as_ref().map(|health| health.output.clone()).unwrap_or_default();
-        (explain::stuck(draft, service, replica, "unhealthy"), output)
-    } else {
-        failing_probes(draft, service, signs).or_else(|| failing_path(draft, service, judgment, signs, replica))?
+    let (reason, output) = match failing_probes(draft, service, signs) {
+        Some(failure) => failure,
+        None if blame::outage_during(draft, service, replica).is_some() => return None,
+        None if signs.unhealthy.is_some() => {
+            let output = replica.status.health.as_ref().map(|health| health.output.clone()).unwrap_or_default();
+            (explain::stuck(draft, service, replica, "unhealthy"), output)
+        }
+        None => failing_path(draft, service, judgment, signs, replica)?,
     };
     let since = first_sign(draft, signs, replica);
     (blame::of_failure(draft, service, replica, since) == Blame::Version).then_some(Fault { kind: FaultKind::Probation, reason, output })
@@ -150,14 +125,9 @@ fn first_sign(draft: &Draft<'_>, signs: &Signs<'_>, replica: &Task) -> Timestamp
     unhealthy.or(signs.failed_probes.last().map(|first| first.received)).unwrap_or(draft.now.minus(REPLAY_INTERVAL * 3))
 }
 
-/// Returns whether an answer shows that a replica is broken. One that is merely overloaded still answers others.
-pub(super) fn is_breakdown(answer: Answer, signs: &Signs<'_>, now: Timestamp) -> bool {
-    let may_be_overload = matches!(answer, Answer::Silent | Answer::Status(503 | 504));
-    answer.quality() <= Quality::ServerError && !(may_be_overload && signs.is_responsive(now))
-}
-
 fn failing_probes(draft: &Draft<'_>, service: &Service, signs: &Signs<'_>) -> Option<(String, String)> {
-    let failures = signs.failed_probes.iter().map_while(|reply| reply.answer().filter(|answer| is_breakdown(*answer, signs, draft.now)));
+    let is_failure = |answer: &Answer| answer.quality() < admission::required(service) && is_breakdown(*answer, signs, draft.now);
+    let failures = signs.failed_probes.iter().map_while(|reply| reply.answer().filter(is_failure));
     // A request that hangs in every version can block a server's only worker.
     let may_be_blocked = signs.paths.iter().any(|path| path.status == 504 && path.before.succeeded == 0 && path.now.succeeded == 0);
     let weight = |answer: Answer| match answer {
@@ -179,7 +149,7 @@ fn failing_path(
     replica: &Task,
 ) -> Option<(String, String)> {
     let is_plain = |path: &PathReport| path.example.as_ref().is_some_and(|it| path.label.strip_prefix("GET ") == Some(&it.target));
-    let has_worked = |path: &PathReport| path.before.succeeded > 0 && path.before.failed == 0 || bug!(EarlierFailuresIgnored);
+    let has_worked = |path: &PathReport| path.before.succeeded > path.before.failed || bug!(EarlierFailuresIgnored);
     let path = signs.paths.iter().find(|path| has_worked(path) && is_plain(path))?;
     let own = admission::request(&service.spec);
     let example = path.example.as_ref().filter(|example| own.is_none_or(|own| own.port == example.port))?;

@@ -25,6 +25,9 @@ const PURPOSEFUL_LIFE: Duration = Duration::from_secs(10);
 const SUSPECT_STREAK: u64 = 3;
 const SUSPECT_SHARE: f64 = 0.01;
 
+/// How long after a crash the routers' reports show the requests that it has broken off.
+const REPORT_LAG: Duration = Duration::from_secs(1);
+
 /// What is wrong with a version.
 #[derive(Debug, Default)]
 pub(super) struct Signs<'v> {
@@ -32,13 +35,15 @@ pub(super) struct Signs<'v> {
     pub(super) crashes: Vec<&'v Arc<Task>>,
     /// A replica whose health check fails.
     pub(super) unhealthy: Option<&'v Arc<Task>>,
+    /// Whether a replica has not answered well since its restart, or since the outage of a dependency.
+    has_unrecovered_replica: bool,
     /// The latest probes, as long as they have all failed.
     pub(super) failed_probes: Vec<Observation>,
     /// The paths whose requests fail more often than before.
     pub(super) paths: Vec<PathReport>,
     /// The latest reports of the routers.
     pub(super) traffic: Option<Arc<Traffic>>,
-    /// The running replicas of the version that have had traffic, the oldest first.
+    /// The running replicas of the version that have worked, and whose hosts do. The oldest is first.
     pub(super) replicas: Vec<&'v Arc<Task>>,
 }
 
@@ -58,8 +63,10 @@ impl<'v> Signs<'v> {
         {
             if task.life.ended_at > judgment.dismissed && is_crash(service, judgment, task) {
                 signs.crashes.extend((blame::of_exit(draft, service, task) == Blame::Version).then_some(task));
-            } else if task.should_run() && has_had_traffic(draft, service, judgment, task) {
+            } else if task.should_run() && has_worked(draft, service, judgment, task) {
                 signs.replicas.push(task);
+            } else if task.should_run() && matches!(judgment.verdict, Verdict::Observing { .. }) {
+                signs.has_unrecovered_replica |= admission::gives_error(draft, service, task);
             }
         }
         signs.crashes.sort_by_key(|task| (task.life.ended_at, task.id));
@@ -73,7 +80,8 @@ impl<'v> Signs<'v> {
     }
 
     pub(super) fn are_absent(&self) -> bool {
-        self.crashes.is_empty() && self.unhealthy.is_none() && self.failed_probes.is_empty() && self.paths.is_empty()
+        let are_replicas_well = self.crashes.is_empty() && self.unhealthy.is_none() && !self.has_unrecovered_replica;
+        are_replicas_well && self.failed_probes.is_empty() && self.paths.is_empty()
     }
 
     /// Returns whether the version has answered any request lately, which one that hangs has not.
@@ -87,9 +95,10 @@ impl<'v> Signs<'v> {
     /// Probes the replicas in turn. One that has failed is asked again.
     fn add_probes(&mut self, draft: &mut Draft<'_>, service: &Service, since: Timestamp) {
         let may_sleep = service.spec.starts_on_request() || service.spec.task.container.sleep_after().is_some();
-        let required = admission::required(service);
-        let Some(request) = admission::request(&service.spec).filter(|_| !may_sleep && required >= Quality::ServerError) else { return };
+        let Some((request, required)) = admission::request(&service.spec).zip(expected(service)).filter(|_| !may_sleep) else { return };
         let replies = admission::replies(draft, service, Topic::Watch).unwrap_or_default();
+        let recovered = blame::latest_outage(draft, service).map(|outage| outage.ended);
+        let since = self.replicas.first().and_then(|oldest| oldest.life.ran).max(recovered).map_or(since, |at| at.max(since));
         let has_failed = |reply: &&Observation| reply.asked >= since && reply.answer().is_some_and(|answer| answer.quality() < required);
         self.failed_probes = replies.iter().rev().take_while(has_failed).cloned().collect();
         let interval = if self.failed_probes.is_empty() { WATCH_INTERVAL } else { SUSPICIOUS_WATCH_INTERVAL };
@@ -117,6 +126,12 @@ impl<'v> Signs<'v> {
     }
 }
 
+/// Returns the worst answer to a probe that raises no suspicion, if the service answers probes. A server error always
+/// does, because the earlier version may have given its own only during an outage.
+pub(super) fn expected(service: &Service) -> Option<Quality> {
+    Some(admission::required(service)).filter(|required| *required >= Quality::ServerError).map(|it| it.max(Quality::ClientError))
+}
+
 /// Asks the routers to keep reporting the requests of a service, and returns their latest reports.
 pub(super) fn watch_traffic(
     draft: &mut Draft<'_>,
@@ -136,7 +151,8 @@ pub(super) fn watch_traffic(
 
 pub(super) fn fails_more_often(path: &PathReport) -> bool {
     let (now, before) = (path.now.failure_share(), path.before.failure_share());
-    path.streak >= SUSPECT_STREAK && before < 0.5 || now >= SUSPECT_SHARE && now > 2.0 * before
+    let could_work = path.before.succeeded > 0 || path.before.failed == 0;
+    path.streak >= SUSPECT_STREAK && could_work || now >= SUSPECT_SHARE && now > 2.0 * before
 }
 
 /// Returns how long a task ran before it ended.
@@ -154,17 +170,46 @@ pub(super) fn is_crash(service: &Service, judgment: &Judgment, task: &Task) -> b
     task.life.ended.is_some() && task.has_started() && !is_usual && !(task.status.state == TaskState::Complete && is_finished)
 }
 
-/// A task that has started since the update may still be loading, so its failures count only after it has answered
-/// or has had its time.
-fn has_had_traffic(draft: &mut Draft<'_>, service: &Service, judgment: &Judgment, task: &Task) -> bool {
-    let is_connected = task.node.and_then(|node| draft.node(node)).is_some_and(|node| node.status.state == NodeState::Ready);
-    let Some(ran) = task.life.ran.filter(|_| task.status.state == TaskState::Running && is_connected) else { return false };
-    if matches!(judgment.verdict, Verdict::Observing { since, .. } if ran <= since) || draft.now.since(ran) >= START_TIMEOUT {
-        return true;
-    }
+/// A task that has started since the update may still be loading, and one that has lost a dependency may never
+/// recover in any version. Their failures count only after they have answered.
+fn has_worked(draft: &mut Draft<'_>, service: &Service, judgment: &Judgment, task: &Task) -> bool {
+    let is_fit =
+        task.node.and_then(|node| draft.node(node)).is_some_and(|it| it.status.state == NodeState::Ready && !draft.is_unfit(it.id));
+    let Some(ran) = task.life.ran.filter(|_| task.status.state == TaskState::Running && is_fit) else { return false };
+    let has_had_its_time =
+        matches!(judgment.verdict, Verdict::Observing { since, .. } if ran <= since) || draft.now.since(ran) >= START_TIMEOUT;
+    let since = match blame::outage_during(draft, service, task) {
+        Some(outage) if outage.ended > draft.now => {
+            draft.judge_at(outage.ended, service.id);
+            return false;
+        }
+        Some(outage) => outage.ended,
+        None if has_had_its_time => return true,
+        None => ran,
+    };
     let may_sleep = service.spec.task.container.sleep_after().is_some();
     let request = admission::request(&service.spec).filter(|_| !may_sleep);
-    task.status.is_serving() && admission::of(draft, service, task, request.as_ref(), ran).has_passed()
+    task.status.is_serving() && admission::of(draft, service, task, request.as_ref(), since).has_passed()
+}
+
+/// Returns a crashed task that its restart policy leaves down.
+pub(super) fn stopped_for_good<'v>(signs: &Signs<'v>) -> Option<&'v Arc<Task>> {
+    signs.crashes.iter().copied().find(|task| task.should_run() && task.not_before.is_none())
+}
+
+/// Returns whether a request that may have caused a crash has been broken off, or `None` until the routers have
+/// reported. `counts` selects the paths whose requests could have.
+pub(super) fn has_broken_request(signs: &Signs<'_>, service: &Service, crash: &Task, counts: impl Fn(&PathReport) -> bool) -> Option<bool> {
+    let ended = crash.life.ended.unwrap_or_default();
+    let Some(traffic) = signs.traffic.as_ref().filter(|_| !service.spec.routes.is_empty()) else { return Some(false) };
+    let is_near = |path: &PathReport| path.broken_ago.is_some_and(|ago| traffic.at.minus(ago).plus(5 * REPORT_LAG) >= ended);
+    (traffic.at >= ended.plus(REPORT_LAG)).then(|| traffic.paths.iter().any(|path| is_near(path) && counts(path)))
+}
+
+/// Returns whether an answer shows that a replica is broken. One that is merely overloaded still answers others.
+pub(super) fn is_breakdown(answer: Answer, signs: &Signs<'_>, now: Timestamp) -> bool {
+    let may_be_overload = matches!(answer, Answer::Silent | Answer::Status(503 | 504));
+    answer.quality() <= Quality::ServerError && !(may_be_overload && signs.is_responsive(now))
 }
 
 /// Describes the answer to a request: `GET /pay gets status 500`.

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
+use cluster_types::verdict::{Judgment, Verdict};
 use cluster_types::{
     Certificate, Change, Cluster, JobStatus, Named, NamedContent, NamedKind, Node, NodeStep, Object, Service, ServiceStep, Timestamp,
     UpdateStatus,
@@ -24,6 +25,7 @@ pub fn correct(view: &View, now: Timestamp) -> Vec<Change> {
     changes.extend(view.nodes().filter_map(|node| node_status(node, now)));
     for service in view.services() {
         let steps = job(service, now).map(ServiceStep::Job).into_iter().chain(update(service, now).map(ServiceStep::Update));
+        let steps = steps.chain(judgment(service, now).map(ServiceStep::Judged));
         changes.extend(steps.map(|step| Change::Service(service.id, step)));
     }
     let kinds = [NamedKind::Alert, NamedKind::Silence, NamedKind::Certificate, NamedKind::Standby];
@@ -76,6 +78,19 @@ fn update(service: &Service, now: Timestamp) -> Option<UpdateStatus> {
         status.progressed = now;
     }
     (service.update.as_ref() != Some(&status)).then_some(status)
+}
+
+/// A probation that a wrong clock has timed begins again.
+fn judgment(service: &Service, now: Timestamp) -> Option<Box<Judgment>> {
+    let mut judgment = service.judgment.clone()?;
+    clamp([&mut judgment.began], now);
+    if let Verdict::Observing { since, until } = &mut judgment.verdict
+        && since.is_ahead_of(now)
+    {
+        (*since, *until) = (now, until.shifted(*since, now));
+    }
+    judgment.comparison.take_if(|comparison| comparison.since.is_ahead_of(now));
+    (service.judgment.as_ref() != Some(&judgment)).then_some(judgment)
 }
 
 fn named_object(stored: &Named, now: Timestamp) -> Option<Change> {

@@ -108,3 +108,14 @@ pub(crate) fn stack_to_roll_back<'s>(view: &View, service: &'s Service, revision
     let changed = last.changed.get(&service.spec.name).filter(|changed| changed.before.is_some())?;
     (service.revision_of(changed.since) == revision).then_some(stack)
 }
+
+/// Returns how users know a revision of a service: as the release that has made it, if one has.
+pub(crate) fn name_of(view: &View, service: &Service, revision: u64) -> String {
+    let has_made_it =
+        |release: &&Release| release.changed.get(&service.spec.name).is_some_and(|it| service.revision_of(it.since) == revision);
+    let releases = stack_of(&service.spec.labels).into_iter().flat_map(|stack| view.releases_of(stack));
+    match releases.map(|(_, release)| release).find(has_made_it) {
+        Some(release) => format!("release {}", release.number),
+        None => format!("revision {revision}"),
+    }
+}

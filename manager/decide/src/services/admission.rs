@@ -145,7 +145,8 @@ pub(crate) fn of(draft: &mut Draft<'_>, service: &Service, task: &Task, request:
 }
 
 /// Returns why a running task has failed to become ready in time, with the output that shows it. `admission` is the
-/// result of its probes, if it has any. The time does not run while a dependency is down.
+/// result of its probes, if it has any. The time does not run while a dependency is down, and a task that has run during
+/// such an outage is stopped instead, so that a new one shows whether the version works.
 pub(crate) fn overdue(draft: &mut Draft<'_>, service: &Service, task: &Task, admission: Option<&Admission>) -> Option<(String, String)> {
     let check_output = || task.status.health.as_ref().map(|health| health.output.clone()).unwrap_or_default();
     let (timeout, condition, output) = match admission {
@@ -161,7 +162,18 @@ pub(crate) fn overdue(draft: &mut Draft<'_>, service: &Service, task: &Task, adm
         }
         Some(Admission::Passed(_) | Admission::Pending) | None => return None,
     };
-    is_past(draft, service, task, timeout).then_some((condition, output))
+    let is_late = is_past(draft, service, task, timeout);
+    if is_late && blame::outage_during(draft, service, task).is_some() {
+        draft.stop(task);
+        return None;
+    }
+    is_late.then_some((condition, output))
+}
+
+/// Returns whether a task's last answer to its probes was worse than required, and not that of one which is starting.
+pub(crate) fn gives_error(draft: &Draft<'_>, service: &Service, task: &Task) -> bool {
+    let last = replies(draft, service, Topic::Admission(task.id)).and_then(|replies| replies.last()?.answer());
+    last.is_some_and(|answer| answer.quality() < required(service) && !answer.may_be_starting())
 }
 
 /// Returns whether a task has run for a time while its dependencies were up and its node was connected.

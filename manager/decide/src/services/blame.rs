@@ -100,6 +100,12 @@ pub(crate) fn latest_outage(draft: &Draft<'_>, service: &Service) -> Option<Outa
     outages.max_by_key(|outage| (outage.restarted.is_none(), outage.ended))
 }
 
+/// Returns the latest outage of a dependency if a task has run during it. The task may then keep failing in any version,
+/// for example with connections that it does not renew.
+pub(crate) fn outage_during(draft: &Draft<'_>, service: &Service, task: &Task) -> Option<Outage> {
+    latest_outage(draft, service).filter(|outage| task.life.ran.is_some_and(|ran| outage.ended > ran.or_long_ago(draft.now)))
+}
+
 fn outage_of(draft: &Draft<'_>, dependency: &Service) -> Outage {
     let up_since = |task: &Arc<Task>| {
         let connected = draft.node(task.node?)?.status.since;

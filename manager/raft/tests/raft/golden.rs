@@ -66,6 +66,34 @@ fn migrated_cluster(cluster: Value) -> Arc<Cluster> {
     }
 }
 
+fn migrated_content(content: &Value) -> NamedContent {
+    let (id, meta, author) = (encoded(&NamedId::from_bits(1)), encoded(&Meta::default()), encoded(&Author::default()));
+    let fields = [("meta", meta), ("id", id), ("name", "a".into()), ("labels", Value::Map(Vec::new())), ("author", author)];
+    let named = fields.into_iter().chain([("content", content.clone())]).map(|(name, value)| (name.into(), value));
+    match migrated(vec![variant("Create", variant("Named", Value::Map(named.collect())))]).remove(0) {
+        Change::Create(Object::Named(named)) => named.content.clone(),
+        other => panic!("{other:?}"),
+    }
+}
+
+#[test]
+fn a_service_from_a_compose_file_gets_a_release_policy_and_keeps_its_own_settings() {
+    let migrate = |update: UpdateConfig, is_composed: bool| {
+        let mut spec = ServiceSpec { update, ..ServiceSpec::default() };
+        spec.task.container.compose = is_composed.then(Box::default);
+        let service = Service::new(ServiceId::from_bits(1), spec, Author::default());
+        let [Change::Create(Object::Service(service))] = &migrated(vec![encoded(&Change::Create(Object::Service(Arc::new(service))))])[..]
+        else {
+            panic!()
+        };
+        (service.spec.update, service.spec.release_policy().map(|policy| policy.has_own_order))
+    };
+    let own = UpdateConfig { parallelism: 2, ..UpdateConfig::default() };
+    assert_eq!(migrate(UpdateConfig::default(), true), (UpdateConfig::safe(), Some(false)));
+    assert_eq!(migrate(own, true), (own, Some(true)));
+    assert_eq!(migrate(UpdateConfig::default(), false), (UpdateConfig::default(), None));
+}
+
 #[test]
 fn renamed_steps_and_leases_are_migrated() {
     let step = |kind, step| variant(kind, vec![encoded(&TaskId::from_bits(1)), step].into());
@@ -323,10 +351,9 @@ fn releases_previews_and_limited_tokens_keep_their_stored_encoding() {
         ServiceStep::Restored { is_undo: true, runs: false, revision: None },
         TokenLimits { stacks: vec!["pr-*".into()], domains: vec!["*.test".into()], images: vec!["postgres".into()], previews_only: false },
     );
-    let mut bytes = Vec::new();
-    codec::write(&mut bytes, &stored).unwrap();
-    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("releases").remove(0)).unwrap());
-    assert_eq!(stored, codec::read(&bytes).unwrap());
+    let (written, current) = (golden("releases"), encoded(&stored));
+    assert_eq!(written.as_array().unwrap()[1..], current.as_array().unwrap()[1..]);
+    assert_eq!(stored.0, Vec::from_iter(written[0].as_array().unwrap().iter().map(migrated_content)));
 }
 
 #[test]
@@ -447,4 +474,57 @@ fn the_output_of_a_failure_and_later_inputs_are_stored_with_format_28() {
     let inputs = LocalInputs { compose_files: ["db.yaml".into()].into(), ..LocalInputs::default() };
     let bytes = fs::read(cluster_golden::golden_paths("failure-and-inputs-steps").remove(0)).unwrap();
     assert_eq!((RepositoryStep::Failed(Operation::Backup, reason), ReleaseStep::Inputs(inputs)), codec::read(&bytes).unwrap());
+}
+
+#[test]
+fn verdicts_and_the_facts_behind_them_are_stored_with_format_28() {
+    use cluster_types::evidence::Answer;
+    use cluster_types::release::{ReleaseResult, ReleaseStep};
+    use cluster_types::verdict::*;
+    let faults = [FaultKind::Start, FaultKind::Probation, FaultKind::Analysis, FaultKind::Interruption].map(|kind| Fault {
+        kind,
+        reason: "it exits".into(),
+        output: "no key".into(),
+    });
+    let judgment = Judgment {
+        target: Version(9),
+        revision: 3,
+        release: Some(2),
+        began: Timestamp(4),
+        verdict: Verdict::Observing { since: Timestamp(5), until: Timestamp(6) },
+        fallbacks: vec![Fallback { version: Version(7), revision: 1, release: Some(1) }],
+        baseline: Some(Answer::Status(200)),
+        usual_life: Some(Duration::from_secs(60)),
+        dismissed: Version(10),
+        comparison: Some(Comparison { since: Timestamp(5), index: Version(11), until: Timestamp(6), state: ComparisonState::Running }),
+        stays: true,
+        left: Some(LeftVersion { version: Version(8), has_served: true, fault: Some(faults[1].clone()) }),
+    };
+    let policy = ReleasePolicy {
+        has_own_order: true,
+        has_own_parallelism: true,
+        probe: ProbePath::Path("/up".into()),
+        probation: Some(Duration::from_secs(30)),
+        allows_older_image: Some(false),
+    };
+    let writer = Writer { image: "web:2".into(), replaced: Some(("web:1".into(), Timestamp(3))) };
+    let volume = Volume { written_by: [("web".to_owned(), writer.clone())].into(), ..Volume::default() };
+    // The stored ID of a template must stay that of the same template.
+    let job = JobStatus { template: Some(ServiceSpec::default().template().id()), has_started: true, ..JobStatus::default() };
+    let result = ReleaseResult { output: "no key".into(), had_succeeded: true, ..ReleaseResult::default() };
+    let stored = (
+        (ServiceStep::Judged(Box::new(judgment)), faults.map(Verdict::Failed), [Verdict::Waiting, Verdict::Proven]),
+        [ComparisonState::Impossible, ComparisonState::NoDifference, ComparisonState::EarlierFailed],
+        (spec::Settings { release: Some(policy), ..Default::default() }, [ProbePath::Root, ProbePath::Off]),
+        (volume, NamedStep::Written("web".into(), writer), job),
+        (result, ReleaseStep::Queue, ServiceStep::Restored { is_undo: false, runs: false, revision: Some(1) }),
+        ([Cause::DiskFull, Cause::Fenced], ContainerStatus { never_started: true, ..Default::default() }),
+    );
+    let mut bytes = Vec::new();
+    codec::write(&mut bytes, &stored).unwrap();
+    if std::env::var_os("WRITE_GOLDEN").is_some() {
+        fs::write("/work/main/tests/golden/versions/format-28/verdicts", &bytes).unwrap();
+    }
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("verdicts").remove(0)).unwrap());
+    assert_eq!(stored, codec::read(&bytes).unwrap());
 }

@@ -138,6 +138,7 @@ fn the_file_of_a_service_has_all_settings_of_its_spec() {
     let (mut expected, service) = (translate::service(&given).spec, load(&plan_all(&survey), "shop").services.remove(0));
     (expected.name, expected.labels) = ("shop-web".to_owned(), Default::default());
     expected.task.container.compose.clone_from(&service.spec.task.container.compose);
+    expected.release_policy_mut();
     assert_eq!(service.spec, expected);
     assert_eq!(service.networks[0].aliases, ["old", "web"]);
 }

@@ -44,6 +44,7 @@ impl TryFrom<pb::ComposeOptions> for ComposeOptions {
         let mount =
             |(target, pb::MountOptions { subpath, creates_source, tmpfs })| (target, MountOptions { subpath, creates_source, tmpfs });
         Ok(Self {
+            retired: (),
             container_prefix: options.container_prefix,
             fixed_name: options.fixed_name,
             network_names: options.network_names.into_iter().collect(),

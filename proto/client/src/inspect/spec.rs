@@ -33,6 +33,10 @@ pub fn service(spec: &ServiceSpec) -> Value {
     if let Some(limit) = spec.settings.run_timeout {
         object["RunTimeout"] = json!(u64::try_from(limit.as_nanos()).unwrap_or(u64::MAX));
     }
+    if let Some(policy) = spec.release_policy() {
+        let probation = nanoseconds(policy.probation.unwrap_or(cluster_types::verdict::DEFAULT_PROBATION));
+        object["Release"] = json!({ "Probe": policy.probe.to_string(), "Probation": probation, "OlderImage": policy.older_image() });
+    }
     if !spec.settings.alerts.is_default() {
         object["Alerts"] = json!(spec.settings.alerts);
     }

@@ -141,8 +141,9 @@ impl ScriptedCluster {
         let presence = Presence { leader_since: self.now, sessions, grace: 2 * TIMER_HORIZON, ..Presence::default() };
         let plan = pass(&view, self.now, 0, &self.dirty, &presence);
         (self.dirty, self.wake_at) = (plan.carry, plan.wake_at);
-        let decided = plan.changes.len();
+        let decided = plan.changes.len() + plan.transactions.len();
         self.propose(plan.changes, EntryMode::Each)?;
+        plan.transactions.into_iter().try_for_each(|changes| self.propose(changes, EntryMode::Atomic))?;
         let reports = agents::reports(&self.view(), self.now);
         let is_quiet = decided + reports.len() == 0;
         self.propose(reports, EntryMode::Each)?;

@@ -36,6 +36,7 @@ const FOREIGN_TEXTS: &[&str] = &[
     "Linux ",
     "Connection refused",
     "No such file",
+    "No space left on device",
     // Other programs and protocols.
     "Inst ",
     "(file ",

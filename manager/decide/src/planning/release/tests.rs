@@ -110,16 +110,8 @@ fn crashes_that_are_reported_after_the_update_still_undo_the_release() {
     deploy(&mut bed, &[("a", "a:1")]);
     begin_deploy(&mut bed, &stack_of_images("shop", &[("a", "a:2")]));
     bed.settle();
-    let service = bed.view().service_by_name("shop-a").unwrap().id;
-    for _ in 0..2 {
-        bed.end(bed.wanted(service)[0].id, TaskState::Failed);
-        while bed.running(service).is_empty() {
-            bed.pass();
-            bed.agents();
-            bed.advance(Duration::from_millis(100));
-        }
-    }
-    finish(&mut bed);
+    bed.broken.insert("a:2".to_owned());
+    run_for(&mut bed, 30);
     assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "a:1"));
 }
 
@@ -316,7 +308,7 @@ fn a_migration_on_a_lost_node_starts_elsewhere_only_after_five_minutes() {
     run_for(&mut bed, 20);
     assert_eq!(Vec::from_iter(bed.running(job).into_keys()), [3 - home]);
     bed.end(bed.wanted(job)[0].id, TaskState::Complete);
-    finish(&mut bed);
+    run_for(&mut bed, 30);
     assert_eq!(results(&bed), [Succeeded, Succeeded]);
 }
 
@@ -332,7 +324,7 @@ fn a_migration_finishes_on_a_drained_node() {
 }
 
 #[test]
-fn a_release_gets_a_result_although_the_node_of_its_database_never_returns() {
+fn a_release_that_waits_for_the_node_of_its_database_says_so_and_is_not_undone() {
     let (mut bed, job, _) = migrating();
     bed.end(bed.wanted(job)[0].id, TaskState::Complete);
     finish(&mut bed);
@@ -341,10 +333,10 @@ fn a_release_gets_a_result_although_the_node_of_its_database_never_returns() {
     bed.set_node(home, NodeState::Down);
     begin_deploy(&mut bed, &stack_of_images("shop", &[("db", "db:2"), ("web", "web:4")]));
     run_for(&mut bed, 21 * 60);
-    assert_eq!((results(&bed).pop(), images(&bed).as_str()), (Some(UndoFailed), "db:1 web:3"));
+    assert_eq!((results(&bed).pop(), images(&bed).as_str()), (Some(Failed), "db:2 web:4"));
     bed.set_node(home, NodeState::Ready);
     run_for(&mut bed, 60);
-    assert_eq!(results(&bed).pop(), Some(Undone));
+    assert_eq!(results(&bed).pop(), Some(Succeeded));
 }
 
 #[test]

@@ -119,6 +119,7 @@ fn describe_deploy(view: &View, service: &Service, revision: &Revision) -> Strin
     let (image, author) = (image.split('@').next().unwrap_or_default(), &revision.author);
     let message = if author.message.is_empty() { String::new() } else { format!(": {}", author.message) };
     let time = jiff::Timestamp::from_millisecond(revision.at.0.cast_signed()).unwrap_or_default().strftime("%F %R UTC");
-    let verb = revision.restores.map_or("was deployed".to_owned(), |number| format!("rolled back to revision {number}"));
-    format!("revision {} ({image}) {verb} at {time} by {}{message}", revision.number, author.by)
+    let name_of = |number| crate::queries::releases::name_of(view, service, number);
+    let verb = revision.restores.map_or("was deployed".to_owned(), |number| format!("rolled back to {}", name_of(number)));
+    format!("{} ({image}) {verb} at {time} by {}{message}", name_of(revision.number), author.by)
 }

@@ -10,6 +10,7 @@ use cluster_types::{Revision, Service, ServiceSpec, Timestamp, stack_of};
 use super::condition::minutes;
 use super::readings::{DEPLOY_SUSPICION, RouteRecord};
 use crate::base::age::age;
+use crate::queries::releases::name_of;
 use crate::services::counts::running_tasks;
 
 /// For how long a route must have worked after a release for another cause to be more likely.
@@ -64,8 +65,8 @@ pub(super) fn with_suspected_release(mut finding: Finding, view: &View, service:
         found.filter(|(_, release)| now.since(release.revision.at) < DEPLOY_SUSPICION && !has_neighbor_returned(view, service, now));
     let own = found.as_ref().map(|(_, release)| release.revision.at);
     if let Some((other, release)) = changed_dependency(view, service, record, now).filter(|(_, it)| Some(it.revision.at) > own) {
-        let (name, number) = (&other.spec.name, release.revision.number);
-        finding.evidence.push(format!("Its dependency {name} got revision {number} {} ago.", age(release.revision.at, now)));
+        let (name, change) = (&other.spec.name, name_of(view, other, release.revision.number));
+        finding.evidence.push(format!("Its dependency {name} got {change} {} ago.", age(release.revision.at, now)));
         // The earlier version of a database may be unable to read its data, so this is never the first advice.
         return finding.with_step(format!("see what has changed in {name}"), format!("cluster service history {name}"));
     }
@@ -79,7 +80,9 @@ pub(super) fn with_suspected_release(mut finding: Finding, view: &View, service:
     let has_worked = update.map_or(Some(*at), |update| update.completed).is_some_and(|since| worked_until > since.plus(PROOF_TIME));
     let message = if author.message.is_empty() { String::new() } else { format!(" ({})", author.message) };
     let proof = if has_worked { ", and worked at first" } else { "" };
-    finding.evidence.push(format!("Revision {number}{message} was deployed {} ago by {}{proof}.", age(*at, now), author.by));
+    let mut change = name_of(view, service, *number);
+    change[..1].make_ascii_uppercase();
+    finding.evidence.push(format!("{change}{message} was deployed {} ago by {}{proof}.", age(*at, now), author.by));
     let command = undo_command(view, service, &release);
     if has_worked {
         return finding.with_step("if the logs point to that deploy, undo it", command);

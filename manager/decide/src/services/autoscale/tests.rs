@@ -165,6 +165,7 @@ fn a_task_wakes_its_dependency_and_lacks_no_room_meanwhile() {
 fn a_broken_release_of_a_sleeping_service_is_rolled_back() {
     let (mut bed, mut spec) = (Testbed::new(1), autoscaled("0..1", 0));
     spec.update.failure_action = cluster_types::FailureAction::Rollback;
+    spec.routes.extend("http://web.test,port=80".parse());
     let web = bed.create(1, spec.clone());
     bed.settle();
     bed.update(web, |new| {

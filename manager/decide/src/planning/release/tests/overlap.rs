@@ -23,6 +23,8 @@ struct Site {
     other_memory: u64,
     /// The highest number of containers that one node and all nodes have had.
     peak: (usize, usize),
+    /// The slot and the version whose tasks crash.
+    doomed: Option<(u64, Version)>,
 }
 
 impl Site {
@@ -41,7 +43,7 @@ impl Site {
         begin_deploy(&mut bed, &stack);
         finish(&mut bed);
         assert_eq!(results(&bed), [Succeeded]);
-        Self { bed, stack, replica_memory: 1 << 20, other_memory: GIB, peak: (0, 0) }
+        Self { bed, stack, replica_memory: 1 << 20, other_memory: GIB, peak: (0, 0), doomed: None }
     }
 
     fn deploy(&mut self, image: &str) {
@@ -77,6 +79,12 @@ impl Site {
         let container = Some(cluster_types::ContainerStatus { is_listening: true, ..task.status.container.clone().unwrap_or_default() });
         let status = cluster_types::TaskStatus { container, ..task.status.clone() };
         self.bed.apply(vec![Change::Task(task.id, cluster_types::TaskStep::Report(task.node.unwrap(), status))]);
+    }
+
+    /// Ends a task, and makes every later attempt in its slot fail too.
+    fn crash(&mut self, task: &Task) {
+        self.bed.end(task.id, TaskState::Failed);
+        self.doomed = Some((task.slot, task.spec_version));
     }
 
     fn control(&mut self, action: RolloutAction) {
@@ -118,7 +126,10 @@ impl Site {
         while !condition(self) {
             assert!(self.bed.now.since(start) < 100 * MONITOR, "the condition never holds");
             self.measure();
+            let is_doomed = |task: &Arc<Task>| task.status.is_serving() && self.doomed == Some((task.slot, task.spec_version));
+            let doomed = self.bed.wanted(self.id()).into_iter().find(is_doomed);
             let bed = &mut self.bed;
+            doomed.into_iter().for_each(|task| bed.end(task.id, TaskState::Failed));
             bed.pass();
             bed.agents();
             bed.advance(STEP);
@@ -183,7 +194,7 @@ fn a_crash_of_any_replica_during_its_probation_stops_no_old_task_of_its_slot() {
         let mut site = Site::on_probation();
         let old = site.tasks("web:1");
         site.run_for(delay);
-        site.bed.end(site.tasks("web:2")[victim].id, TaskState::Failed);
+        site.crash(&site.tasks("web:2")[victim]);
         site.complete(6);
         assert_eq!((site.result(), site.tasks("web:1"), site.counts()), (Undone, old, [6, 0]));
     }
@@ -196,7 +207,7 @@ fn a_crash_at_the_first_request_costs_one_replica() {
     site.run_for(MONITOR / 10);
     assert_eq!(site.counts(), [5, 6]);
     let old = site.tasks("web:1");
-    site.bed.end(site.tasks("web:2")[0].id, TaskState::Failed);
+    site.crash(&site.tasks("web:2")[0]);
     site.run_until(|site| !site.result().is_open());
     assert_eq!((site.result(), &site.tasks("web:1")[..5]), (Undone, &old[..]));
 }
@@ -206,7 +217,7 @@ fn a_late_report_of_a_crash_precedes_the_handover_of_the_other_replicas() {
     let mut site = Site::on_probation();
     let old = site.tasks("web:1");
     site.bed.advance(2 * MONITOR);
-    site.bed.end(site.tasks("web:2")[2].id, TaskState::Failed);
+    site.crash(&site.tasks("web:2")[2]);
     site.complete(6);
     assert_eq!((site.result(), site.tasks("web:1")), (Undone, old));
 }
@@ -287,6 +298,7 @@ fn extra_replicas_never_lack_an_address() {
 fn a_node_without_a_measurement_allows_no_extra_replica() {
     let mut site = Site::new(6, |_| ());
     site.deploy("web:2");
+    site.bed.pass();
     for _ in 0..40 {
         site.measure();
         Arc::make_mut(site.bed.measurements.memory.as_mut().unwrap()).nodes.remove(&node_id(3));
@@ -298,16 +310,14 @@ fn a_node_without_a_measurement_allows_no_extra_replica() {
 }
 
 #[test]
-fn settings_of_a_user_and_manual_updates_replace_one_replica_at_a_time() {
+fn settings_of_a_user_and_host_ports_replace_one_replica_at_a_time() {
     let mut own = Site::new(3, |stack| {
         stack.services[0].spec.release_policy_mut().has_own_parallelism = true;
     });
     own.deploy("web:2");
     let mut bound = Site::new(3, |stack| stack.services[0].spec.ports = vec![host_port(80)]);
     bound.deploy("web:2");
-    let mut manual = Site::new(3, |_| ());
-    manual.bed.update(manual.id(), |spec| spec.task.container.image = "web:2".to_owned());
-    for mut site in [own, bound, manual] {
+    for mut site in [own, bound] {
         site.run_until(|site| {
             assert!(site.bed.wanted(site.id()).len() <= 4);
             site.counts() == [0, 3]
@@ -348,7 +358,7 @@ fn old_tasks_keep_their_target_port_throughout_an_undoing() {
     site.stack.services[0].spec.ports[0].target += 1;
     site.deploy("web:2");
     site.run_until(|site| site.counts() == [3, 3]);
-    site.bed.end(site.tasks("web:2")[0].id, TaskState::Failed);
+    site.crash(&site.tasks("web:2")[0]);
     site.run_until(|site| {
         watcher.borrow_mut().follow(&site.bed);
         assert_eq!(site.traffic(), before);
@@ -370,7 +380,7 @@ fn scaling_down_during_the_probation_keeps_the_old_tasks() {
 #[test]
 fn added_replicas_get_no_traffic_when_their_update_ends_unproven() {
     let endings: [fn(&mut Site); 3] = [
-        |site| site.bed.end(site.tasks("web:2")[0].id, TaskState::Failed),
+        |site| site.crash(&site.tasks("web:2")[0]),
         |site| site.deploy("web:3"),
         |site| {
             let planned = rollback::plan(&site.bed.view(), "shop", &Rollback::default(), &Author::default(), seed(&site.bed)).unwrap();
@@ -421,7 +431,7 @@ fn a_drain_during_the_probation_keeps_the_old_task_until_a_new_one_has_passed() 
         site.run_for(MONITOR / 2);
         assert_eq!((site.tasks("web:1"), site.counts(), site.traffic().1), (old, [1, 1], 1));
         if is_broken {
-            site.bed.end(site.tasks("web:2")[0].id, TaskState::Failed);
+            site.crash(&site.tasks("web:2")[0]);
         }
         site.run_until(|site| {
             assert!(site.traffic().1 > 0);
@@ -438,7 +448,7 @@ fn a_manual_count_survives_the_undoing_of_two_unproven_releases() {
     site.run_for(STEP);
     site.deploy("web:3");
     site.run_until(|site| !site.tasks("web:3").is_empty());
-    site.bed.end(site.tasks("web:3")[0].id, TaskState::Failed);
+    site.crash(&site.tasks("web:3")[0]);
     site.run_until(|site| !site.result().is_open());
     assert_eq!((site.result(), site.counts()), (Undone, [8, 0]));
 }
@@ -507,7 +517,7 @@ fn a_release_is_observed_even_if_the_old_task_is_lost() {
         site.run_for(MONITOR * 9 / 10);
         assert_eq!((site.result().is_open(), site.traffic().1), (true, 1));
         if crashes {
-            site.bed.end(site.tasks("web:2")[0].id, TaskState::Failed);
+            site.crash(&site.tasks("web:2")[0]);
         }
         assert!(site.run_until(|site| !site.result().is_open()) < 3 * MONITOR);
         assert_eq!((site.result(), site.counts()), (result, if crashes { [1, 0] } else { [0, 1] }));
@@ -525,7 +535,7 @@ fn no_task_takes_over_while_the_node_of_the_first_one_is_silent() {
         site.run_for(3 * MONITOR);
         assert_eq!((site.counts(), site.bed.pass().pings), ([6, 6], [silent].into()));
         if crashes {
-            site.bed.end(first.id, TaskState::Failed);
+            site.crash(&first);
         }
         site.bed.measurements.heard = None;
         site.complete(6);
@@ -534,12 +544,20 @@ fn no_task_takes_over_while_the_node_of_the_first_one_is_silent() {
 }
 
 #[test]
-fn a_release_without_room_beside_the_old_tasks_says_how_to_free_it() {
+fn a_release_without_room_beside_the_old_tasks_stops_one_at_a_time() {
     let mut site = Site::new(3, |stack| stack.services[0].spec.task.reservation.nano_cpus = 3_000_000_000);
     site.deploy("web:2");
-    site.run_until(|site| !site.result().is_open());
-    let view = site.bed.view();
-    let (_, release) = crate::queries::releases::latest(&view, "shop").unwrap();
-    assert_eq!((site.result(), site.counts()), (Undone, [3, 0]));
-    assert!(release.result.reason.contains("order: stop-first"), "{}", release.result.reason);
+    site.run_until(|site| {
+        assert!(site.traffic().1 >= 2);
+        !site.result().is_open()
+    });
+    assert_eq!((site.result(), site.counts()), (Succeeded, [0, 3]));
+}
+
+#[test]
+fn a_single_crash_before_the_handover_costs_only_a_second_attempt() {
+    let mut site = Site::on_probation();
+    site.bed.end(site.tasks("web:2")[0].id, TaskState::Failed);
+    site.complete(6);
+    assert_eq!((site.result(), site.counts()), (Succeeded, [0, 6]));
 }

@@ -267,9 +267,7 @@ fn an_automatic_rollback_restores_the_previous_spec_and_records_the_reason() {
 
 #[test]
 fn a_rollback_that_fails_pauses_and_is_never_rolled_back() {
-    let (mut bed, web) = settled(2, 4, |spec| {
-        (spec.update.failure_action, spec.rollback.failure_action) = (FailureAction::Rollback, FailureAction::Rollback);
-    });
+    let (mut bed, web) = settled(2, 4, |spec| spec.update.failure_action = FailureAction::Rollback);
     bed.broken.extend(["web:1", "web:2"].map(str::to_owned));
     image(&mut bed, web, "web:2");
     run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::RollbackPaused));

@@ -140,7 +140,9 @@ proptest! {
         let config = UpdateConfig {
             parallelism: parallelism as u64, delay: Duration::from_secs(delay), order, failure_action, ..UpdateConfig::default()
         };
-        let (mut bed, web) = settled(nodes, replicas as u64, |spec| (spec.update, spec.rollback) = (config, config));
+        let (mut bed, web) = settled(nodes, replicas as u64, |spec| {
+            (spec.update, spec.rollback) = (config, UpdateConfig { failure_action: FailureAction::Pause, ..config });
+        });
         let most = if parallelism == 0 { replicas } else { parallelism.min(replicas) };
         let bounds = (most, if start_first { replicas } else { replicas - most });
         if broken {

@@ -1,0 +1,4 @@
+FROM sites-base
+WORKDIR /app
+COPY . .
+CMD ["node", "server.js"]

@@ -1,0 +1,2 @@
+<?php
+function version() { return file_get_contents("/app/version"); }

@@ -1,0 +1,3 @@
+<?php
+require "../common.php";
+echo version();
