@@ -69,6 +69,7 @@ mod placement;
 mod pool;
 mod preferences;
 mod previews;
+mod probation;
 mod pruning;
 mod readiness;
 mod recovery;

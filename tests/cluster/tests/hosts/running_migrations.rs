@@ -65,6 +65,23 @@ fn a_deploy_waits_for_the_migration_of_the_deploy_before_it() {
 }
 
 #[test]
+fn only_the_newest_of_the_deploys_that_wait_for_a_migration_is_applied() {
+    let shop = Shop::new();
+    shop.begin("");
+    let mut deploys = [3, 4].map(|number| {
+        shop.write(&format!("echo run-{number} >>/data/log"), 1);
+        let output = shop.project.path().join(format!("output-{number}"));
+        let deploy = format!("cd {} && {} deploy --yes 2>{}", shop.project.path().display(), binary().display(), output.display());
+        let deploy = shop.lab.spawn_program("m1", "sh", &["-c", &deploy]);
+        shop.lab.until("it waits", || std::fs::read_to_string(&output).is_ok_and(|text| text.contains("waiting for")).then_some(()));
+        deploy
+    });
+    shop.release();
+    assert_eq!(deploys.each_mut().map(|deploy| deploy.wait().unwrap().success()), [false, true]);
+    assert_eq!(shop.log(), "begin-2\nend-2\nrun-4\n");
+}
+
+#[test]
 fn a_second_attempt_is_protected_from_every_change_including_one_to_its_database() {
     let shop = Shop::new();
     let migration = shop.begin("mkdir /data/tried && exit 1;");

@@ -1,6 +1,7 @@
 //! Tests of the results of releases, of their undoing, and of rollbacks.
 
 mod overlap;
+mod verdicts;
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -108,8 +109,7 @@ fn an_undoing_returns_changed_services_removes_new_ones_and_creates_removed_ones
 fn crashes_that_are_reported_after_the_update_still_undo_the_release() {
     let mut bed = cluster();
     deploy(&mut bed, &[("a", "a:1")]);
-    begin_deploy(&mut bed, &stack_of_images("shop", &[("a", "a:2")]));
-    bed.settle();
+    deploy(&mut bed, &[("a", "a:2")]);
     bed.broken.insert("a:2".to_owned());
     run_for(&mut bed, 30);
     assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "a:1"));
@@ -416,7 +416,7 @@ fn an_image_that_was_withdrawn_by_hand_is_promoted_only_by_its_number() {
 }
 
 #[test]
-fn a_database_that_keeps_serving_on_a_drained_node_counts_as_restored() {
+fn a_database_that_is_tied_to_a_drained_node_keeps_serving_until_it_can_be_updated() {
     let (mut bed, job, _) = migrating();
     bed.end(bed.wanted(job)[0].id, TaskState::Complete);
     finish(&mut bed);
@@ -425,7 +425,11 @@ fn a_database_that_keeps_serving_on_a_drained_node_counts_as_restored() {
     bed.update_node(home, |spec| spec.availability = Availability::Drain);
     run_for(&mut bed, 5);
     deploy(&mut bed, &[("db", "db:2")]);
-    assert_eq!((results(&bed).pop(), images(&bed).as_str()), (Some(Undone), "db:1"));
+    assert_eq!((results(&bed).pop(), images(&bed).as_str()), (Some(Failed), "db:2"));
+    assert_eq!(Vec::from_iter(bed.running(bed.view().service_by_name("shop-db").unwrap().id)), [(home, 1)]);
+    bed.update_node(home, |spec| spec.availability = Availability::Active);
+    run_for(&mut bed, 60);
+    assert_eq!(results(&bed).pop(), Some(Succeeded));
 }
 
 #[test]

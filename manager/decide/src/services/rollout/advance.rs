@@ -23,6 +23,9 @@ pub(super) fn batch(
         draft.wake(at, service.id);
         return 0;
     }
+    if !survey.doubtful.is_empty() && status.state.is_running() {
+        return survey.stale.iter().take_while(|place| survey.doubtful.contains(&place.slot.key())).count();
+    }
     let room = canary_limit(config, status, survey).min(survey.stale.len());
     if (room == 0 || status.state == UpdateState::Canary) && survey.waiting.is_empty() {
         finish_stage(draft, service, config, status, survey);
@@ -114,7 +117,7 @@ fn first_batch_limit(
 fn awaits_handover(draft: &Draft<'_>, service: &Service, config: UpdateConfig, survey: &UpdateSlotStates<'_>) -> bool {
     let starts_first = config.order == UpdateOrder::StartFirst && replace::why_stop_first(draft, service, config).is_none();
     let has_predecessor = |stale: &StaleSlot<'_>| !stale.has_failed && stale.slot.wanted().any(|task| task.status.is_serving());
-    probation::applies_to(&service.spec) && starts_first && survey.stale.iter().any(has_predecessor)
+    probation::applies_to(&service.spec) && starts_first && !survey.has_replaced && survey.stale.iter().any(has_predecessor)
 }
 
 /// Handles an update with no slots left to start. After the last monitor period, the update

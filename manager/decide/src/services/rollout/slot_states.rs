@@ -1,7 +1,7 @@
 //! Classifies a service's slots by their update state, once per pass. Also stops the old tasks of
 //! slots whose new task serves traffic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -14,7 +14,7 @@ use super::probation::{self, Probation, Proof, serving_predecessor};
 use super::replace;
 use super::status::Activation;
 use crate::base::draft::Draft;
-use crate::base::slots::Slot;
+use crate::base::slots::{Slot, SlotKey};
 use crate::base::stale::Staleness;
 use crate::queries::file_copies::can_change_node;
 use crate::queries::users::awaited_by;
@@ -58,6 +58,10 @@ pub(super) struct UpdateSlotStates<'a> {
     pub(super) progressed: Timestamp,
     /// Whether a new task has answered its probe.
     pub(super) has_answered: bool,
+    /// Whether a new task has passed its probation in a slot whose old task has had to stop first, or has exited.
+    pub(super) has_replaced: bool,
+    /// The slots whose new task has failed once, and whose second attempt has no result yet. No old task stops meanwhile.
+    pub(super) doubtful: BTreeSet<SlotKey>,
     /// The time before which no slot is updated, because a new task has just ended without counting as a failure.
     pub(super) retry_at: Option<Timestamp>,
     service: &'a Service,
@@ -105,6 +109,8 @@ impl<'a> UpdateSlotStates<'a> {
     ) -> Self {
         Self {
             has_answered: false,
+            has_replaced: false,
+            doubtful: BTreeSet::new(),
             retry_at: None,
             service,
             is_running: activation != Activation::IfStale && status.state.is_running(),
@@ -159,6 +165,9 @@ impl<'a> UpdateSlotStates<'a> {
             if old.is_none() && probation::listening_predecessor(draft, slot, newest).is_none() {
                 stop_others(draft, slot, newest);
             }
+            self.doubtful.remove(&slot.key());
+            self.has_replaced |=
+                self.is_first_batch && old.is_none() && probation::former_predecessor(draft, slot, newest, self.base).is_some();
             self.serving += usize::from(of_update);
             self.record_serving(draft.now, newest, of_update, has_failed);
         } else if has_failed {
@@ -211,6 +220,7 @@ impl<'a> UpdateSlotStates<'a> {
     /// Returns whether a successor has taken over.
     pub(super) fn end_probations(&mut self, draft: &mut Draft<'_>, limit: usize) -> bool {
         self.successions.sort_by_key(|succession| (succession.new.meta.created, succession.new.id));
+        self.successions.iter_mut().for_each(|succession| succession.has_passed &= self.doubtful.is_empty());
         let has_handover = self.successions.iter().take(limit).any(|succession| succession.has_passed);
         for (index, Succession { slot, new, has_passed }) in self.successions.drain(..).enumerate() {
             if index >= limit {
@@ -260,16 +270,20 @@ impl<'a> UpdateSlotStates<'a> {
         }
     }
 
-    /// Sorts the stale slots: those that are not running first, and those with an earlier failure
+    /// Sorts the stale slots: second attempts and those that are not running first, and those with a counted failure
     /// last.
     pub(super) fn sort(&mut self) {
         let runs = |slot: Slot<'_>| slot.wanted().any(|task| task.status.state == TaskState::Running);
-        let base = self.base;
+        let (base, is_waiting) = (self.base, |key: &SlotKey| self.waiting.iter().any(|task| SlotKey::of(task) == *key));
+        let is_untried = |key: &SlotKey| self.stale.iter().any(|place| place.slot.key() == *key && !place.has_failed);
+        self.doubtful.retain(|key| is_waiting(key) || is_untried(key));
         // A host that fails every new task must not keep the other slots from their turn.
         let host_faults = |slot: Slot<'_>| {
             slot.0.iter().filter(|task| task.spec_version > base && task.status.cause().is_some_and(|it| it.is_host_fault())).count()
         };
-        self.stale.sort_by_key(|place| (place.has_failed, host_faults(place.slot), runs(place.slot), place.slot.key()));
+        self.stale.sort_by_key(|place| {
+            (place.has_failed, !self.doubtful.contains(&place.slot.key()), host_faults(place.slot), runs(place.slot), place.slot.key())
+        });
         self.failures.sort_by_key(|task| (task.life.ended_at, task.id));
     }
 
@@ -310,7 +324,9 @@ impl<'a> UpdateSlotStates<'a> {
                 continue;
             }
             let is_beside_old = serving_predecessor(draft, staleness, slot, task).is_some();
-            let delay = match blame::of_exit(draft, self.service, task) {
+            let blame = blame::of_exit(draft, self.service, task);
+            self.doubtful.extend((is_beside_old && !matches!(blame, Blame::Circumstances(_))).then(|| slot.key()));
+            let delay = match blame {
                 Blame::Version if is_beside_old && std::mem::take(&mut has_second_attempt) => Some(RETRY_DELAY),
                 Blame::Version => None,
                 Blame::Circumstances(_) => Some(EXCUSED_RETRY_DELAY),

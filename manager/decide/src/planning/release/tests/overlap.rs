@@ -23,8 +23,8 @@ struct Site {
     other_memory: u64,
     /// The highest number of containers that one node and all nodes have had.
     peak: (usize, usize),
-    /// The slot and the version whose tasks crash.
-    doomed: Option<(u64, Version)>,
+    /// The slot and the image whose tasks crash.
+    doomed: Option<(u64, String)>,
 }
 
 impl Site {
@@ -84,7 +84,7 @@ impl Site {
     /// Ends a task, and makes every later attempt in its slot fail too.
     fn crash(&mut self, task: &Task) {
         self.bed.end(task.id, TaskState::Failed);
-        self.doomed = Some((task.slot, task.spec_version));
+        self.doomed = Some((task.slot, self.bed.view().spec_of(task).unwrap().task.container.image.clone()));
     }
 
     fn control(&mut self, action: RolloutAction) {
@@ -126,8 +126,7 @@ impl Site {
         while !condition(self) {
             assert!(self.bed.now.since(start) < 100 * MONITOR, "the condition never holds");
             self.measure();
-            let is_doomed = |task: &Arc<Task>| task.status.is_serving() && self.doomed == Some((task.slot, task.spec_version));
-            let doomed = self.bed.wanted(self.id()).into_iter().find(is_doomed);
+            let doomed = self.doomed.as_ref().and_then(|(slot, image)| self.tasks(image).into_iter().find(|task| task.slot == *slot));
             let bed = &mut self.bed;
             doomed.into_iter().for_each(|task| bed.end(task.id, TaskState::Failed));
             bed.pass();

@@ -297,7 +297,7 @@ fn a_rollback_skips_partly_deployed_and_scale_only_revisions() {
 }
 
 #[test]
-fn without_an_earlier_revision_the_update_pauses_instead_of_rolling_back() {
+fn an_update_is_rolled_back_although_its_earlier_revision_has_left_the_history() {
     let (mut bed, web) = settled(1, 1, |spec| spec.update.failure_action = FailureAction::Rollback);
     bed.broken.insert("web:2".to_owned());
     image(&mut bed, web, "web:2");
@@ -305,8 +305,8 @@ fn without_an_earlier_revision_the_update_pauses_instead_of_rolling_back() {
         bed.pass();
         bed.update(web, |spec| drop(spec.labels.insert("count".to_owned(), count.to_string())));
     }
-    run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::Paused));
-    assert!(status(&bed, web).message.ends_with("there is no earlier revision to roll back to"), "{}", status(&bed, web).message);
+    run_until(&mut bed, |bed| state(bed, web) == Some(UpdateState::RollbackCompleted));
+    assert!(all_run(&bed, web, "web:1", 1));
 }
 
 #[test]

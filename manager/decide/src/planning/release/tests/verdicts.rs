@@ -1,0 +1,91 @@
+//! Tests of what the judge tries, and of the data that a return must not meet.
+
+use super::*;
+use crate::base::measurements::DiskPressure;
+use crate::planning::safety;
+use crate::testbed::node_id;
+
+fn changed(image: &str, change: impl FnOnce(&mut ServiceSpec)) -> StackSpec {
+    let mut stack = stack_of_images("shop", &[("db", image)]);
+    change(&mut stack.services[0].spec);
+    stack
+}
+
+#[test]
+fn a_release_at_zero_replicas_tries_one() {
+    let mut bed = cluster();
+    for image in ["web:1", "broken", "web:2"] {
+        let mut stack = stack_of_images("shop", &[("web", image)]);
+        stack.services[0].spec.mode = ServiceMode::Replicated { replicas: 0 };
+        begin_deploy(&mut bed, &stack);
+        finish(&mut bed);
+    }
+    run_for(&mut bed, 5);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone, Succeeded], "web:2"));
+}
+
+#[test]
+fn an_older_image_returns_to_written_data_only_if_the_policy_allows_it() {
+    for (allows, result, image) in [(None, Failed, "broken"), (Some(true), Undone, "db:1")] {
+        let mut bed = cluster();
+        for image in ["db:1", "broken"] {
+            begin_deploy(&mut bed, &changed(image, |spec| spec.release_policy_mut().allows_older_image = allows));
+            finish(&mut bed);
+        }
+        assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, result], image));
+    }
+}
+
+#[test]
+fn an_image_that_has_never_started_has_written_nothing() {
+    let mut bed = cluster();
+    bed.missing.insert("db:2".to_owned());
+    deploy(&mut bed, &[("db", "db:1")]);
+    deploy(&mut bed, &[("db", "db:2")]);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "db:1"));
+    let view = bed.view();
+    assert_eq!(view.volumes_named("shop_data").next().unwrap().content.volume().unwrap().written_by["shop-db"].image, "db:1");
+}
+
+#[test]
+fn a_failure_on_probation_also_undoes_the_releases_that_were_built_on_it() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("a", "a:1"), ("b", "b:1")]);
+    deploy(&mut bed, &[("a", "a:2"), ("b", "b:1")]);
+    deploy(&mut bed, &[("a", "a:2"), ("b", "b:2")]);
+    bed.broken.insert("a:2".to_owned());
+    run_for(&mut bed, 60);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone, Undone], "a:1 b:1"));
+}
+
+#[test]
+fn a_proven_release_is_never_undone() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("a", "a:1")]);
+    deploy(&mut bed, &[("a", "a:2")]);
+    bed.advance(verdict::DEFAULT_PROBATION);
+    run_for(&mut bed, 1);
+    bed.broken.insert("a:2".to_owned());
+    run_for(&mut bed, 60);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Succeeded], "a:2"));
+}
+
+#[test]
+fn new_tasks_avoid_a_node_whose_disk_is_full() {
+    let mut bed = Testbed::new(2);
+    bed.measurements.disks = Arc::new([(node_id(1), DiskPressure::Critical)].into());
+    let web = bed.create(1, spec("web", 4));
+    bed.settle();
+    assert_eq!(Vec::from_iter(bed.running(web)), [(2, 4)]);
+}
+
+#[test]
+fn the_plan_says_whether_an_update_has_downtime_and_whether_the_replicas_share_a_host() {
+    let describe = |replicas| {
+        let stack = changed("app:1", |spec| spec.mode = ServiceMode::Replicated { replicas });
+        safety::describe(&cluster().view(), &stack.services[0].spec, false)
+    };
+    let (alone, shared) = (describe(1), describe(2));
+    assert!(alone.starts_with("is down during an update, because only one task") && alone.contains("x-older-image"), "{alone}");
+    assert!(shared.starts_with("updates without downtime;") && shared.ends_with("share one host, which has volume shop_data"), "{shared}");
+}
