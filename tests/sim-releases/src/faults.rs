@@ -83,12 +83,6 @@ fn needs_comparison(fault: Fault) -> bool {
 
 /// An outage that the cluster cannot see looks like a defect if no comparison is possible, or if it breaks only the
 /// containers that have lived through it.
-/// Without a comparison, a replica that never recovers from an outage also hides a defect.
 fn can_be_told_apart(fault: Fault, scenario: &Scenario) -> bool {
-    let never_recovers = scenario.resilience == Resilience::StaysDisconnected;
-    match fault {
-        Fault::ExternalOutage => !scenario.stops_first() && !never_recovers,
-        Fault::Reboot(_) | Fault::DatabaseRestart => !(scenario.stops_first() && never_recovers && scenario.defect.is_some()),
-        Fault::FullDisk(_) | Fault::LeaderChange | Fault::Attack(_) => true,
-    }
+    fault != Fault::ExternalOutage || !scenario.stops_first() && scenario.resilience != Resilience::StaysDisconnected
 }

@@ -20,8 +20,8 @@ pub(crate) const DATABASE: &str = "shop-db";
 pub(crate) const EARLIER: &str = "shop:1";
 pub(crate) const RELEASED: &str = "shop:2";
 
-/// The length of the probation. It is shorter than the default, to simulate more seeds.
-pub(crate) const PROBATION: Duration = Duration::from_secs(150);
+/// The probation of a good release. It outlasts the faults, but is shorter than the default, to simulate more seeds.
+const SHORT_PROBATION: Duration = Duration::from_secs(150);
 
 /// Where the site keeps files.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -122,6 +122,9 @@ impl Scenario {
         for client in [&mut web, &mut worker].into_iter().filter(|_| self.declares_dependency) {
             client.spec.depends_on.push(Dependency { service: DATABASE.to_owned(), condition: DependencyCondition::Started });
         }
+        for service in [&mut web, &mut worker].into_iter().filter(|_| self.defect.is_none()) {
+            service.spec.release_policy_mut().probation = Some(SHORT_PROBATION);
+        }
         let labels = [(STACK_LABEL.to_owned(), STACK.to_owned())].into();
         let networks = vec![NetworkSpec { name: "shop-default".to_owned(), labels, ..NetworkSpec::default() }];
         StackSpec { name: STACK.to_owned(), networks, services: vec![database, web, worker], ..StackSpec::default() }
@@ -134,7 +137,7 @@ fn service(name: &str, image: &str, replicas: u64) -> StackService {
     image.clone_into(&mut spec.task.container.image);
     spec.task.container.compose = Some(Box::new(ComposeOptions { container_prefix: name.to_owned(), ..ComposeOptions::default() }));
     (spec.task.restart.delay, spec.task.restart.max_delay) = (Duration::from_millis(100), Duration::from_secs(10));
-    spec.release_policy_mut().probation = Some(PROBATION);
+    spec.release_policy_mut();
     let networks = vec![NamedAttachment { network: "shop-default".to_owned(), aliases: Vec::new(), address: None }];
     StackService { spec, networks, ..StackService::default() }
 }

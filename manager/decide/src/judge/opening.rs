@@ -136,7 +136,7 @@ pub(super) fn measure_baseline(draft: &mut Draft<'_>, service: &Service, judgmen
         old.filter_map(|task| Some((task, view.spec_of(task).filter(|spec| is_old(spec))?))).min_by_key(|(task, _)| task.spec_version);
     let Some(replies) = admission::replies(draft, service, Topic::Baseline) else { return };
     let last = replies.last().filter(|last| last.asked >= judgment.began.or_long_ago(draft.now));
-    if let Some(answer) = last.and_then(|last| last.answer()).filter(|answer| is_credible(draft, service, judgment.baseline, *answer)) {
+    if let Some(answer) = last.and_then(|last| last.answer()).filter(|answer| is_credible(judgment.baseline, *answer)) {
         judgment.baseline = Some(answer);
     }
     let Some(((task, spec), policy)) = old.zip(policy) else { return };
@@ -153,10 +153,8 @@ pub(super) fn measure_baseline(draft: &mut Draft<'_>, service: &Service, judgmen
 
 /// Returns whether an answer of the earlier version may replace what is known about it. Neither an outage nor its own
 /// hanging lowers the demands on its successor so far that any container would meet them.
-fn is_credible(draft: &Draft<'_>, service: &Service, known: Option<Answer>, answer: Answer) -> bool {
-    let Some(known) = known.map(Answer::quality).filter(|known| *known > answer.quality()) else { return true };
-    let has_stopped_responding = known >= Quality::ServerError && answer.quality() < Quality::ServerError;
-    !has_stopped_responding && blame::latest_outage(draft, service).is_none_or(|outage| outage.ended <= draft.now)
+fn is_credible(known: Option<Answer>, answer: Answer) -> bool {
+    answer.quality() > Quality::ServerError || known.is_none_or(|known| known.quality() <= answer.quality())
 }
 
 /// Records how a change answers now that it serves. One that has replaced no container by another kind has nothing

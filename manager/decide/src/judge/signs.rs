@@ -11,7 +11,7 @@ use crate::base::draft::Draft;
 use crate::base::evidence::{Observation, Topic, Traffic};
 use crate::base::plan::WATCH_PERIOD;
 use crate::networking::canary_share::first_revision;
-use crate::services::admission::{self, START_TIMEOUT};
+use crate::services::admission::{self, Admission, START_TIMEOUT};
 use crate::services::blame::{self, Blame};
 
 /// The time between two probes of a quiet site, and between two after one has failed.
@@ -35,8 +35,6 @@ pub(super) struct Signs<'v> {
     pub(super) crashes: Vec<&'v Arc<Task>>,
     /// A replica whose health check fails.
     pub(super) unhealthy: Option<&'v Arc<Task>>,
-    /// Whether a replica has not answered well since its restart, or since the outage of a dependency.
-    has_unrecovered_replica: bool,
     /// The latest probes, as long as they have all failed.
     pub(super) failed_probes: Vec<Observation>,
     /// The paths whose requests fail more often than before.
@@ -56,7 +54,7 @@ impl<'v> Signs<'v> {
         since: Timestamp,
         diversion: Option<Diversion>,
     ) -> Self {
-        let (view, mut signs) = (draft.view, Self::default());
+        let (view, mut signs, mut unproven) = (draft.view, Self::default(), Vec::new());
         let is_own = |task: &&Arc<Task>| view.spec_of(task).is_some_and(|spec| spec.template() == service.spec.template());
         for task in
             view.tasks_of_service(service.id).filter(|task| task.should_run() || task.life.ended_at > judgment.dismissed).filter(is_own)
@@ -65,10 +63,11 @@ impl<'v> Signs<'v> {
                 signs.crashes.extend((blame::of_exit(draft, service, task) == Blame::Version).then_some(task));
             } else if task.should_run() && has_worked(draft, service, judgment, task) {
                 signs.replicas.push(task);
-            } else if task.should_run() && matches!(judgment.verdict, Verdict::Observing { .. }) {
-                signs.has_unrecovered_replica |= admission::gives_error(draft, service, task);
+            } else if task.should_run() {
+                unproven.push(task);
             }
         }
+        replace_unrecovered(draft, service, &unproven);
         signs.crashes.sort_by_key(|task| (task.life.ended_at, task.id));
         signs.replicas.sort_by_key(|task| (task.life.ran, task.id));
         signs.unhealthy = signs.replicas.iter().copied().find(|task| task.status.is_unhealthy());
@@ -80,8 +79,7 @@ impl<'v> Signs<'v> {
     }
 
     pub(super) fn are_absent(&self) -> bool {
-        let are_replicas_well = self.crashes.is_empty() && self.unhealthy.is_none() && !self.has_unrecovered_replica;
-        are_replicas_well && self.failed_probes.is_empty() && self.paths.is_empty()
+        self.crashes.is_empty() && self.unhealthy.is_none() && self.failed_probes.is_empty() && self.paths.is_empty()
     }
 
     /// Returns whether the version has answered any request lately, which one that hangs has not.
@@ -189,7 +187,21 @@ fn has_worked(draft: &mut Draft<'_>, service: &Service, judgment: &Judgment, tas
     };
     let may_sleep = service.spec.task.container.sleep_after().is_some();
     let request = admission::request(&service.spec).filter(|_| !may_sleep);
-    task.status.is_serving() && admission::of(draft, service, task, request.as_ref(), since).has_passed()
+    let admission = task.status.is_serving().then(|| admission::of(draft, service, task, request.as_ref(), since));
+    matches!(admission, Some(Admission::Passed(answer)) if answer.map(Answer::quality).is_none_or(|it| Some(it) >= expected(service)))
+}
+
+/// Stops a replica that has not recovered from an outage, because only a new one can show whether the version works.
+/// The others follow one at a time, and only if that has helped.
+fn replace_unrecovered(draft: &mut Draft<'_>, service: &Service, unproven: &[&Arc<Task>]) {
+    let has_failed_to_recover = |task: &&Arc<Task>| {
+        let last = admission::replies(draft, service, Topic::Admission(task.id)).and_then(|replies| replies.last().cloned());
+        let outage = blame::outage_during(draft, service, task);
+        outage.zip(last).is_some_and(|(outage, last)| last.answer().is_some() && last.asked >= outage.ended.plus(blame::AFTERMATH))
+    };
+    if let Some(task) = unproven.first().filter(|_| unproven.iter().all(has_failed_to_recover)) {
+        draft.stop(task);
+    }
 }
 
 /// Returns a crashed task that its restart policy leaves down.

@@ -132,7 +132,8 @@ pub(crate) fn of(draft: &mut Draft<'_>, service: &Service, task: &Task, request:
         probe(draft, service, topic, task, request);
         return Admission::Pending;
     };
-    let refused = last.answer().filter(|answer| answer.quality() < required && !bug!(AnswerIgnored));
+    let is_accepted = |answer: &Answer| answer.quality() >= required || is_shared_error(draft, service, *answer) || bug!(AnswerIgnored);
+    let refused = last.answer().filter(|answer| !is_accepted(answer));
     if refused.is_none() && last.reply != Reply::Excused {
         return Admission::Passed(last.answer());
     }
@@ -142,6 +143,16 @@ pub(crate) fn of(draft: &mut Draft<'_>, service: &Service, task: &Task, request:
         _ => probe(draft, service, topic, task, request),
     }
     refused.map_or(Admission::Pending, |answer| Admission::Refused { answer, output: last.output().to_owned() })
+}
+
+/// Returns whether the version that is being replaced gives a server error too, for no reason that the cluster can see.
+/// Neither a fix nor an outage of an external service must then keep the release from its probation.
+fn is_shared_error(draft: &Draft<'_>, service: &Service, answer: Answer) -> bool {
+    let Some(judgment) = service.judgment.as_ref().filter(|judgment| !judgment.verdict.serves()) else { return false };
+    let began = judgment.began.or_long_ago(draft.now);
+    let earlier = replies(draft, service, Topic::Baseline).and_then(|replies| replies.last().filter(|it| it.asked >= began)?.answer());
+    let has_failed_too = earlier.is_some_and(|earlier| earlier.quality() == Quality::ServerError);
+    answer.quality() == Quality::ServerError && has_failed_too && blame::latest_outage(draft, service).is_none_or(|it| it.ended <= began)
 }
 
 /// Returns why a running task has failed to become ready in time, with the output that shows it. `admission` is the
@@ -168,12 +179,6 @@ pub(crate) fn overdue(draft: &mut Draft<'_>, service: &Service, task: &Task, adm
         return None;
     }
     is_late.then_some((condition, output))
-}
-
-/// Returns whether a task's last answer to its probes was worse than required, and not that of one which is starting.
-pub(crate) fn gives_error(draft: &Draft<'_>, service: &Service, task: &Task) -> bool {
-    let last = replies(draft, service, Topic::Admission(task.id)).and_then(|replies| replies.last()?.answer());
-    last.is_some_and(|answer| answer.quality() < required(service) && !answer.may_be_starting())
 }
 
 /// Returns whether a task has run for a time while its dependencies were up and its node was connected.
