@@ -422,7 +422,7 @@ fn a_rolled_back_change_reports_the_cause_and_the_current_state() {
     let tasks = [failed(1, 1), with_spec_version(8, task(3, 1, TaskState::Starting, None)), task(2, 2, TaskState::Running, None)];
     let step = progress.poll(&updated(UpdateState::Updating, ""), &tasks, Duration::ZERO);
     assert_eq!(step.verdict, WaitOutcome::InProgress, "the update's failure action decides");
-    let mut view = updated(UpdateState::RollbackStarted, "web.1 on n1 failed: exit code 1");
+    let mut view = updated(UpdateState::RollbackStarted, "rolling back: web.1 on n1 failed: exit code 1");
     let revision = |number, restores| Revision {
         number,
         spec_version: Version(6 + number),

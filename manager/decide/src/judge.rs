@@ -114,10 +114,18 @@ fn wait(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) {
         judgment.verdict = Verdict::Failed(fault);
         return;
     }
-    match standing::of_judgment(draft, service, judgment) {
+    match standing_of(draft, service, judgment) {
         Standing::Waiting => {}
         Standing::Serving => begin_probation(draft, service, judgment),
         Standing::Failed(fault) => judgment.verdict = Verdict::Failed(fault),
+    }
+}
+
+fn standing_of(draft: &mut Draft<'_>, service: &Service, judgment: &Judgment) -> Standing {
+    if unscaled::is_trying(draft.view, service, judgment) && policy::fault_of_update(service).is_none() {
+        unscaled::try_one(draft, service, judgment)
+    } else {
+        standing::of_judgment(draft, service, judgment)
     }
 }
 
@@ -158,7 +166,7 @@ fn recover(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) {
     }
     let is_resumed = service.update.as_ref().is_some_and(|update| update.state == UpdateState::Updating && update.fault.is_none());
     let was_interrupted = judgment.verdict.fault().is_some_and(|fault| fault.kind == FaultKind::Interruption);
-    match standing::of_judgment(draft, service, judgment) {
+    match standing_of(draft, service, judgment) {
         Standing::Serving => {
             judgment.stays = false;
             begin_probation(draft, service, judgment);

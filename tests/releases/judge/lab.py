@@ -95,7 +95,7 @@ class Lab:
     def start_daemon(self, host):
         script = f"{BINARY} daemon >>{self.directory}/{host}.log 2>&1 & echo $! >/run/daemon.pid"
         checked(self.script("exec", host, "sh", "-c", script))
-        until(f"the daemon of {host} listens", lambda: self.on(host, "version").returncode == 0)
+        until(f"the daemon of {host} listens", lambda: self.on(host, "status").stdout)
 
     def enter_client_network(self):
         """Moves the calling thread into the client's network namespace."""

@@ -1,11 +1,14 @@
 //! Tells a client that waits for a change whether the wait is over. A client has no limits of its own.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::outcome::RECONCILE_GRACE_PERIOD;
-use cluster_types::verdict::{Judgment, Verdict};
-use cluster_types::{Cause, NodeState, RolloutOutcome, RolloutReport, RolloutScope, Service, Timestamp, UpdateCause, stack_of};
+use cluster_types::verdict::{FaultKind, Judgment, Verdict};
+use cluster_types::{
+    Cause, NodeState, RolloutOutcome, RolloutReport, RolloutScope, Service, Task, Timestamp, UpdateCause, UpdateState, stack_of,
+};
 
 use super::opening;
 use super::standing::{self, Standing};
@@ -17,6 +20,9 @@ use crate::services::rollout::failures::SCHEDULING_TIMEOUT;
 
 /// How long a service whose replicas all run may take to recover from what the diagnosis finds.
 pub const RECOVERY_TIMEOUT: Duration = START_TIMEOUT;
+
+/// How long the judge may need to see that a new task works.
+const RECHECK_TIME: Duration = Duration::from_secs(10);
 
 /// The state of a change, for a client.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -43,17 +49,35 @@ pub fn of(view: &View, service: &Service, scope: &RolloutScope, checks_health: b
     let dirty = Dirty::default();
     let (rollout, standing) = standing::of_scope(&mut Draft::new(view, now, 0, &dirty), service, &scope, began);
     let mut report = Report { rollout, is_judged: false, remarks: Vec::new(), output: String::new() };
-    let is_own = |judgment: &&Judgment| !judgment.verdict.serves() || !checks_health && scope.version <= judgment.target;
     let standing = match judgment {
         None if opening::is_judged(view, service) => Standing::Waiting,
         _ if scope.run.is_some() => standing,
-        Some(judgment) if is_own(&judgment) => report.follow(service, judgment),
+        Some(judgment) if checks_health && may_recover(view, service, judgment, &standing, now) => Standing::Waiting,
+        Some(judgment) if decides(service, judgment, &scope, checks_health) => report.follow(service, judgment),
         Some(_) | None => standing,
     };
     report.conclude(view, service, &scope, standing);
     report.rollout.is_final |=
         waits_for_user(service, report.rollout.outcome) || is_blocked(view, service, &report.rollout, now.since(began));
     report
+}
+
+/// Returns whether a verdict answers a wait. A command that has replaced no container, such as scaling, gets its own answer.
+fn decides(service: &Service, judgment: &Judgment, scope: &RolloutScope, checks_health: bool) -> bool {
+    let is_held = service.update.as_ref().is_some_and(|update| update.state == UpdateState::Canary);
+    let has_replaced = scope.version < judgment.target || scope.version == judgment.target && scope.floor.is_some();
+    match judgment.verdict {
+        Verdict::Observing { .. } | Verdict::Proven => has_replaced && !checks_health,
+        Verdict::Waiting | Verdict::Failed(_) => has_replaced || checks_health || scope.version == judgment.target && !is_held,
+    }
+}
+
+/// Returns whether a service that has failed to start has a new task, which the judge has yet to observe.
+fn may_recover(view: &View, service: &Service, judgment: &Judgment, standing: &Standing, now: Timestamp) -> bool {
+    let is_new =
+        |task: &Arc<Task>| task.should_run() && task.failures == 0 && now.since(task.life.ran.unwrap_or(task.meta.created)) < RECHECK_TIME;
+    let has_failed = judgment.verdict.fault().is_some_and(|fault| fault.kind != FaultKind::Probation);
+    has_failed && !matches!(standing, Standing::Failed(_)) && view.tasks_of_service(service.id).any(is_new)
 }
 
 impl Report {

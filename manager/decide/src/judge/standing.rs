@@ -8,7 +8,7 @@ use cluster_types::{
     Cause, Lifecycle, RolloutOutcome, RolloutReport, RolloutScope, Service, ServiceSpec, Task, TaskState, Timestamp, UpdateCause, Version,
 };
 
-use super::{policy, probation, unscaled};
+use super::{policy, probation};
 use crate::base::draft::Draft;
 use crate::base::stale::needs_restart;
 use crate::planning::rollout_report;
@@ -43,9 +43,6 @@ pub(super) enum Standing {
 pub(super) fn of_judgment(draft: &mut Draft<'_>, service: &Service, judgment: &Judgment) -> Standing {
     if let Some(fault) = policy::fault_of_update(service) {
         return Standing::Failed(fault.clone());
-    }
-    if unscaled::is_trying(draft.view, service, judgment) {
-        return unscaled::try_one(draft, service, judgment);
     }
     let update = service.update.as_ref().filter(|update| !update.state.is_completed() || update.completed >= Some(judgment.began));
     let scope = RolloutScope {

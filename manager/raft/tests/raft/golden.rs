@@ -522,9 +522,6 @@ fn verdicts_and_the_facts_behind_them_are_stored_with_format_28() {
     );
     let mut bytes = Vec::new();
     codec::write(&mut bytes, &stored).unwrap();
-    if std::env::var_os("WRITE_GOLDEN").is_some() {
-        fs::write("/work/main/tests/golden/versions/format-28/verdicts", &bytes).unwrap();
-    }
     assert_eq!(bytes, fs::read(cluster_golden::golden_paths("verdicts").remove(0)).unwrap());
     assert_eq!(stored, codec::read(&bytes).unwrap());
 }

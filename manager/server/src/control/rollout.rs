@@ -15,16 +15,24 @@ use super::{diagnosis, reference};
 use crate::core::{Core, Freshness};
 use crate::usage::activity;
 
+/// After this time, a client learns what keeps its change from serving. The nodes must be asked for that.
+const USUAL_WAIT: Duration = Duration::from_secs(8);
+
 /// Returns a service and the outcome of the requested change, both from the same state.
 pub(super) async fn get(core: &Arc<Core>, request: pb::GetRolloutRequest) -> Result<(pb::GetRolloutResponse, Freshness), ApiError> {
     let scope = request.scope.map(RolloutScope::try_from).transpose().map_err(|error| error.within("scope"))?;
     let (view, freshness) = core.read().await;
     let (service, now) = (reference::service(&view, &request.reference)?, core.clock.now());
     let scope = scope.unwrap_or_else(|| RolloutScope::latest(service, now));
+    let waited = Duration::from_millis(request.waited_ms);
     let mut report = report::of(&view, service, &scope, request.checks_health, now);
     if report.rollout.is_final && matches!(report.rollout.outcome, RolloutOutcome::Succeeded | RolloutOutcome::AwaitingPromotion) {
         let findings = findings(core, &view, service).await;
-        add_diagnosis(&mut report, service, &findings, (request.checks_health, Duration::from_millis(request.waited_ms)));
+        add_diagnosis(&mut report, service, &findings, (request.checks_health, waited));
+    }
+    if report.rollout.outcome == RolloutOutcome::InProgress && report.rollout.reason.is_empty() && waited >= USUAL_WAIT {
+        let closed = findings(core, &view, service).await.into_iter().find(|finding| finding.kind == FindingKind::PortClosed);
+        report.rollout.reason = closed.map(|finding| finding.summary).unwrap_or_default();
     }
     let Report { rollout, remarks, output, .. } = report;
     let response =

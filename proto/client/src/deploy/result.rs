@@ -122,11 +122,15 @@ async fn undone(client: &Client, name: &str, release: &ReleaseView, observed: Op
     let details = observed.filter(is_about_cause).map(|observed| observed.causes).unwrap_or_default();
     let is_new = |cause: &Cause| matches!(cause, Cause::Message(text) if *text != content.reason);
     failure.causes = [Cause::Message(content.reason.clone())].into_iter().chain(details.into_iter().filter(is_new)).collect();
-    let is_quoted = |line: &str| failure.causes.iter().any(|cause| matches!(cause, Cause::Message(text) if text.contains(line)));
     let stored = (!content.output.is_empty()).then(|| format!("the last output of {}:{}", content.service, quoted(&content.output)));
-    let output = if stored.is_some() { stored } else { aftermath::last_output(client, &content.service, release.created.0).await };
-    let output = output.filter(|output| !output.lines().last().is_some_and(is_quoted));
-    failure.causes.extend(output.map(Cause::Message));
+    // The stored output may be that of a health check.
+    let logged = aftermath::last_output(client, &content.service, release.created.0).await;
+    for output in stored.into_iter().chain(logged) {
+        let is_quoted = |line: &str| failure.causes.iter().any(|cause| matches!(cause, Cause::Message(text) if text.contains(line)));
+        if !output.lines().last().is_some_and(is_quoted) {
+            failure.causes.push(Cause::Message(output));
+        }
+    }
     let failure = failure.fix(format!("see what it changed: cluster history -p {stack} {}", content.number));
     let failure = failure.fix(format!("read the logs: cluster logs {}", content.service));
     with_notes(failure, [state.to_owned()].into_iter().chain(content.notes.clone()))

@@ -177,8 +177,9 @@ pub(super) fn may_have_logs(tasks: &[TaskView], failures: &BTreeMap<String, Vec<
 /// evident from the task count.
 pub(super) fn update(goal: &WaitGoal, update: &UpdateStatus) -> Option<String> {
     match update.state {
-        UpdateState::RollbackStarted => Some(format!("{}: rolling back: {}", goal.name, update.message)),
-        UpdateState::Canary | UpdateState::Paused | UpdateState::RollbackPaused => Some(format!("{}: {}", goal.name, update.message)),
+        UpdateState::RollbackStarted | UpdateState::Canary | UpdateState::Paused | UpdateState::RollbackPaused => {
+            Some(format!("{}: {}", goal.name, update.message))
+        }
         UpdateState::Updating | UpdateState::Completed | UpdateState::RollbackCompleted => None,
     }
 }

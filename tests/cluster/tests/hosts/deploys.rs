@@ -80,7 +80,7 @@ services:
   web:
     image: web
     command: [sh, -c, "exec serve"]
-    deploy: {update_config: {monitor: 2s}, restart_policy: {delay: 100ms}}
+    deploy: {update_config: {monitor: 2s, order: stop-first, failure_action: pause}, restart_policy: {delay: 100ms}}
 "#;
 
 #[test]

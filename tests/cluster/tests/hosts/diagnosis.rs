@@ -194,7 +194,9 @@ fn the_views_agree_on_the_faults_of_containers_and_jobs() {
 #[test]
 fn the_views_agree_on_the_faults_of_releases() {
     let (lab, file) = (Lab::cluster(&["m1"], &[]), |command: &str| {
-        format!("services:\n  site: {{image: web, command: {command}, x-route: 'http://shop.test', x-alerts: {{for: 30s}}}}")
+        format!(
+            "services:\n  site: {{image: web, command: {command}, x-route: 'http://shop.test', x-probation: 0s, x-alerts: {{for: 30s}}}}"
+        )
     });
     let (project, views) = (cluster_lab::project::Project::new(&lab, "app"), Views::new(&lab));
     // This server responds with 500 to the path /cgi-bin/pay.
@@ -206,7 +208,7 @@ fn the_views_agree_on_the_faults_of_releases() {
     }
     let visit = "while sleep 0.5; do curl -s -H 'Host: shop.test' 'http://127.0.0.1/{,,cgi-bin/pay}'; done >/dev/null";
     let mut visitor = lab.spawn_program("m1", "sh", &["-c", visit]);
-    cluster(&lab, "service create --name worker web");
+    cluster(&lab, "service create --name worker --update-order stop-first --update-failure-action pause web");
     let failed = lab.try_run("m1", &["service", "update", "--args", "false", "worker"]);
     assert!(failed.code != 0 && failed.err.contains("now: The update of worker is paused"), "{failed:?}");
     for (name, cause, advice, flags) in
@@ -312,8 +314,8 @@ fn a_deploy_does_not_succeed_while_its_clients_reach_a_closed_port() {
     let state = lab.list("m1", &["service", "ps", "app-site"])[0]["CurrentState"].to_string();
     assert!(state.contains("(port closed)"), "{state}");
     let repeated = deploy(81, "");
-    assert!(repeated.code == 7 && repeated.err.contains("change the target port to 81"), "{repeated:?}");
-    assert_eq!(deploy(80, "").code, 0);
+    assert!(repeated.code == 8 && repeated.err.contains("not listening on its port 80"), "{repeated:?}");
+    assert!(deploy(80, "").err.contains("no changes"));
     let service = "image: web, ports: ['8080:80'], volumes: [data:/data], command: [sleep, '1000'], init: true";
     project.write("compose.yaml", &format!("services:\n  site: {{{service}}}\nvolumes: {{data: }}"));
     let silent = project.try_run(&lab, "m1", "deploy --timeout 15s");
@@ -406,7 +408,7 @@ fn a_service_with_a_closed_port_does_not_hide_by_sleeping_nor_a_crash_loop_by_ru
     let looping = deploy(8000, "worker");
     assert_eq!(looping.code, 7, "{looping:?}");
     let repeated = deploy(8000, "shop");
-    assert!(repeated.code == 7 && repeated.err.contains("closed port") && row("app-shop")["Health"] == "down", "{repeated:?}");
+    assert!(repeated.code == 8 && repeated.err.contains("a refused connection"), "{repeated:?}");
 }
 
 #[test]

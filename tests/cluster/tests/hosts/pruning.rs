@@ -9,6 +9,7 @@ fn compose(name: &str, constraint: &str) -> String {
 services:
   web:
     image: web
+    x-probation: 1s
     secrets: [{name}]
     networks: [{name}]
     deploy:

@@ -65,7 +65,8 @@ fn an_update_respects_its_parallelism() {
 fn an_update_to_a_missing_image_fails_fast_and_the_next_update_recovers() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let watch = ["--update-monitor", "300ms", "--rollback-monitor", "300ms"];
-    lab.run_ok("m1", &[&["service", "create", "--name", "web", "--replicas", "4"], &watch[..], &["web"]].concat());
+    let as_in_swarm = ["--update-order", "stop-first", "--update-failure-action", "pause"];
+    lab.run_ok("m1", &[&["service", "create", "--name", "web", "--replicas", "4"], &watch[..], &as_in_swarm[..], &["web"]].concat());
     let before = containers(&lab, "m1", "web");
     let failed = lab.try_run("m1", &["service", "update", "--image", "10.77.0.1:5000/none:1", "--timeout", "40s", "web"]);
     assert_eq!(failed.code, 7, "{}{}", failed.out, failed.err);

@@ -42,7 +42,7 @@ fn the_output_of_a_failed_hook_is_masked_and_is_no_part_of_the_error() {
     let project = project_with_password(&lab, r#"post_start: [{command: [ls, "/no/${PW}"]}]"#);
     assert_masked(&outputs(&lab, &project, &["deploy"]), &["the post_start hook `ls` failed: exit code 1", "ls: /no/***"]);
     assert_masked(&reports(&lab, &project), &["ls: /no/***"]);
-    assert!(!outputs(&lab, &project, &["history 1", "events --since 1h --until 0s"]).contains("/no/"));
+    assert!(!outputs(&lab, &project, &["history --format '{{.Reason}}'", "events --since 1h --until 0s"]).contains("/no/"));
     let stored =
         lab.shell("m1", &format!("grep -rlsa {MARKER} /var/lib/cluster/history /var/lib/cluster/agent; ls /var/lib/cluster/agent"));
     assert!(stored.out.contains("ledger") && !stored.out.contains('/'), "{stored:?}");

@@ -1,5 +1,6 @@
 //! Invariant: an update that tolerates no failures does not continue or complete after a task fails
-//! within the monitor period.
+//! within the monitor period, unless its host is at fault. A service with a release policy has other excuses too, which
+//! the release simulator checks.
 //!
 //! The check uses the state that the leader's pass saw. Later reports are handled by the next pass.
 
@@ -15,7 +16,11 @@ pub(super) fn check_plan(view: &View, plan: &Plan) -> CheckResult {
         let Some((service, before)) = view.service(*id).and_then(|service| Some((service, service.update.as_ref()?))) else { continue };
         // Failures from before the update started or was resumed do not count.
         let is_same = before.forgiven == status.forgiven;
-        if is_same && (status.state.is_running() || status.state.is_completed()) {
+        if is_same
+            && status.fault.is_none()
+            && service.spec.release_policy().is_none()
+            && (status.state.is_running() || status.state.is_completed())
+        {
             check_no_failure(service, before, status, view)?;
         }
     }
@@ -39,7 +44,8 @@ fn check_no_failure(service: &Service, before: &UpdateStatus, status: &UpdateSta
 
 fn has_failed(task: &Task, config: UpdateConfig) -> bool {
     let by_itself = matches!(task.status.state, TaskState::Failed | TaskState::Rejected | TaskState::Complete);
-    by_itself && task.life.ended.is_some_and(|ended| task.life.ran.is_none_or(|ran| ended.since(ran) < config.monitor))
+    let is_excused = task.status.cause().is_some_and(|cause| cause.is_host_fault());
+    by_itself && !is_excused && task.life.ended.is_some_and(|ended| task.life.ran.is_none_or(|ran| ended.since(ran) < config.monitor))
 }
 
 /// Returns whether the slot has failed before. That failure was already counted, and may have been

@@ -16,8 +16,8 @@ const REPORTED_BY_NODES: [&str; 9] = [
     "TaskStatus",
 ];
 /// Modules whose types are only sent between managers and nodes, or stored on a single node.
-const NOT_REPLICATED: [&str; 9] =
-    ["assignment", "constraint", "container", "image", "network_view", "order", "state_version", "sync", "traffic"];
+const NOT_REPLICATED: [&str; 11] =
+    ["assignment", "constraint", "container", "evidence", "image", "network_view", "order", "paths", "state_version", "sync", "traffic"];
 
 #[test]
 fn replicated_types_reject_unknown_fields() {

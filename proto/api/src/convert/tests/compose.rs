@@ -22,6 +22,7 @@ prop_compose! {
         (cgroup, uploads, post_start, pre_stop) in (cgroup(), btree_map(text(), upload(), 0..3), vec(hook(), 0..2), vec(hook(), 0..2)),
     ) -> Box<ComposeOptions> {
         Box::new(ComposeOptions {
+            retired: (),
             container_prefix, links, replaces_unhealthy, traffic_ports, cpu_shares, cpuset, memory_and_swap, oom_score, mounts,
             cgroup, uploads, post_start, pre_stop, joins,
             unset_env: unset_env.into_iter().collect(),
