@@ -215,7 +215,7 @@ impl Checker {
     /// Records that a client's request was rejected. A rollback must not be rejected as a no-op,
     /// because its target was chosen from the latest state.
     pub(crate) fn refused(&mut self, desired: &Operation, reason: &str) {
-        if matches!(desired, Operation::RollBack(_)) && reason.contains("already") {
+        if matches!(desired, Operation::RollBack(_)) && reason.contains("already matches") {
             self.fail("rollback", format!("{desired} has no effect: {reason}"));
         }
     }

@@ -10,7 +10,7 @@ use cluster_types::{Author, Change, FailureAction, ObjectKey, Service, ServiceId
 
 use super::data::{self, Permission};
 use crate::base::draft::Draft;
-use crate::planning::release::rollback;
+use crate::planning::release::{Refusal, rollback};
 use crate::queries::releases;
 use crate::services::rollout::failures::noun;
 
@@ -102,14 +102,24 @@ fn better_version(draft: &Draft<'_>, service: &Service) -> Option<Version> {
 }
 
 fn return_to(draft: &mut Draft<'_>, service: &Service, version: Version, fault: &Fault) {
-    let seed = u128::from(draft.view.index().0) << 64 ^ service.id.bits();
-    match rollback::plan_service(draft.view, service, version, &author(fault), seed) {
+    match plan_return(draft, service, version, fault) {
         Ok(changes) => {
             draft.note(ObjectKey::Service(service.id), format!("rolling back the update: {}", fault.reason));
             draft.transact(changes);
         }
         Err(refusal) => stay(draft, service, &format!("; {}", refusal.what)),
     }
+}
+
+fn plan_return(draft: &Draft<'_>, service: &Service, version: Version, fault: &Fault) -> Result<Vec<Change>, Refusal> {
+    rollback::plan_service(draft.view, service, version, &author(fault), u128::from(draft.view.index().0) << 64 ^ service.id.bits())
+}
+
+/// Returns the changes with which a failed service returns before the rest of its release, if it may now.
+pub(super) fn early_return(draft: &mut Draft<'_>, service: &Service, fault: &Fault) -> Option<Vec<Change>> {
+    let version = fallback(draft, service).filter(|_| !service.spec.mode.is_job())?;
+    let earlier = draft.view.spec(service.id, version)?;
+    (data::may_return(draft, service, earlier) == Permission::Granted).then(|| plan_return(draft, service, version, fault).ok())?
 }
 
 /// Leaves a failed change in effect, and pauses its update. `remark` follows the reason.

@@ -100,12 +100,16 @@ impl Report {
 
     fn conclude(&mut self, view: &View, service: &Service, scope: &RolloutScope, standing: Standing) {
         let rollout = &mut self.rollout;
-        let returned = service.update.as_ref().filter(|it| it.state.is_rollback() && it.target > scope.version && !scope.rollback);
+        let left = service.judgment.as_ref().and_then(|judgment| judgment.left.as_ref());
+        let has_returned = match scope.rollback {
+            true => left.is_some_and(|left| left.version >= scope.version && left.fault.is_some()),
+            false => service.update.as_ref().is_some_and(|it| it.state.is_rollback() && it.target > scope.version),
+        };
         match standing {
             Standing::Waiting => {}
-            Standing::Serving if returned.is_some() => {
+            Standing::Serving if has_returned => {
                 (rollout.outcome, rollout.reason, rollout.is_final) = (RolloutOutcome::RolledBack, service.author.message.clone(), true);
-                let fault = service.judgment.as_ref().and_then(|judgment| judgment.left.as_ref()?.fault.as_ref());
+                let fault = left.and_then(|left| left.fault.as_ref());
                 self.output = fault.map(|fault| fault.output.clone()).unwrap_or_default();
             }
             Standing::Serving if is_writing(view, service) => rollout.outcome = RolloutOutcome::InProgress,

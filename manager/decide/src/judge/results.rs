@@ -33,6 +33,9 @@ pub(super) fn decide(draft: &mut Draft<'_>, stack: &str) {
         let all = Vec::from_iter(failed.iter().map(|(service, ..)| *service));
         return handle_failure(draft, (service, fault), *number, &all);
     }
+    if latest.1.result.state == ReleaseState::InProgress && !latest.1.result.service.is_empty() {
+        return finish_undoing(draft, latest);
+    }
     for stored @ (_, release) in view.releases_of(stack) {
         if release.number == latest.1.number || release.result.state == ReleaseState::Undoing {
             conclude(draft, stored);
@@ -56,12 +59,16 @@ fn handle_failure(draft: &mut Draft<'_>, (service, fault): (&Service, &Fault), n
         policy::open_fault(other).is_some_and(|it| it.kind == FaultKind::Interruption || policy::wants_return(other, it))
     };
     if undo.is_allowed() && policy::wants_return(service, fault) && failed.iter().all(agrees) {
-        // Stopping a migration halfway can damage data.
-        let held = if undo.has_running_job(view) { None } else { held_images(draft, &undo) };
-        let Some(held) = held else { return draft.judge_at(draft.now.plus(policy::RETRY_INTERVAL), service.id) };
-        let seed = u128::from(view.index().0) << 64 ^ service.id.bits();
-        match undo.plan(view, result.clone(), &held, &policy::author(fault), seed) {
-            Ok(changes) => return draft.transact(changes),
+        // Stopping a migration halfway can damage data, but the failed service need not wait for it.
+        if undo.has_running_job(view) {
+            let postponed = release::decision(undo.judged_release(), ReleaseResult { state: ReleaseState::InProgress, ..result });
+            return match policy::early_return(draft, service, fault) {
+                Some(changes) => draft.transact(changes.into_iter().chain([postponed]).collect()),
+                None => draft.judge_at(draft.now.plus(policy::RETRY_INTERVAL), service.id),
+            };
+        }
+        match try_undo(draft, &undo, (service, fault), &result) {
+            Ok(()) => return,
             Err(notes) => result.notes = notes,
         }
     } else if fault.kind == FaultKind::Interruption {
@@ -72,6 +79,41 @@ fn handle_failure(draft: &mut Draft<'_>, (service, fault): (&Service, &Fault), n
     if judged.1.result != result {
         draft.transact(vec![release::decision(judged, result)]);
     }
+}
+
+/// Undoes releases, or tries again soon. Returns the notes that say why they must stay.
+fn try_undo(
+    draft: &mut Draft<'_>,
+    undo: &Undo<'_>,
+    (service, fault): (&Service, &Fault),
+    result: &ReleaseResult,
+) -> Result<(), Vec<String>> {
+    let Some(held) = held_images(draft, undo) else {
+        draft.judge_at(draft.now.plus(policy::RETRY_INTERVAL), service.id);
+        return Ok(());
+    };
+    let seed = u128::from(draft.view.index().0) << 64 ^ service.id.bits();
+    draft.transact(undo.plan(draft.view, result.clone(), &held, &policy::author(fault), seed)?);
+    Ok(())
+}
+
+/// Undoes the rest of a release whose failed service has returned while a job was running.
+fn finish_undoing(draft: &mut Draft<'_>, latest: Stored<'_>) {
+    let (view, stack) = (draft.view, &latest.1.stack);
+    let mut result = ReleaseResult { state: ReleaseState::Failed, ..latest.1.result.clone() };
+    let culprit = view.releases_of(stack).filter(|(_, release)| release.changed.contains_key(&result.service)).last();
+    let undo = culprit.and_then(|(_, release)| Undo::of(view, stack, release.number));
+    if let Some((undo, service)) = undo.zip(view.service_by_name(&result.service)) {
+        if undo.has_running_job(view) {
+            return;
+        }
+        let fault = Fault { reason: result.reason.clone(), ..Fault::default() };
+        match try_undo(draft, &undo, (service, &fault), &result) {
+            Ok(()) => return,
+            Err(notes) => result.notes = notes,
+        }
+    }
+    draft.transact(vec![release::decision(latest, result)]);
 }
 
 /// Returns the services that must keep their images, or `None` until their nodes have answered.

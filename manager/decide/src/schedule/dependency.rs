@@ -32,8 +32,11 @@ pub(super) fn unmet(draft: &Draft<'_>, dependent: ServiceId, spec: &ServiceSpec)
             dependency.condition == DependencyCondition::Completed
                 && draft.service(dependent).is_some_and(|dependent| is_past_job(draft.view, &dependent, spec, &service))
         };
-        // As with Compose, nothing waits for a service that has no replicas.
-        let is_off = service.spec.mode.tasks() == Some(0) && service.spec.compose().is_some() && !service.spec.starts_on_request();
+        // As with Compose, nothing waits for a service that has no replicas. A job would only fail without it.
+        let is_off = !spec.mode.is_job()
+            && service.spec.mode.tasks() == Some(0)
+            && service.spec.compose().is_some()
+            && !service.spec.starts_on_request();
         (!holds && !is_off && !service.is_restored_job() && !is_past()).then(|| obstacle(waiting_reason(dependency)))
     })
 }

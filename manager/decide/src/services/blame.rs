@@ -68,7 +68,9 @@ pub(crate) fn of_failure(draft: &mut Draft<'_>, service: &Service, task: &Task, 
         return Blame::Circumstances("the network of its host has failed".to_owned());
     }
     let exposed_since = task.life.ran.unwrap_or(task.meta.created).or_long_ago(draft.now).max(at.minus(AFTERMATH));
-    if let Some(outage) = latest_outage(draft, service).filter(|outage| outage.ended > exposed_since) {
+    // A job may get no second attempt, and one that must not race its database can wait for a health check.
+    let end = |outage: &Outage| outage.restarted.filter(|_| service.spec.mode.is_job()).unwrap_or(outage.ended);
+    if let Some(outage) = latest_outage(draft, service).filter(|outage| end(outage) > exposed_since) {
         return Blame::Circumstances(format!("{} was unavailable", outage.service));
     }
     if task.has_started() && awaits_dependencies(draft, service, at.plus(REPORT_LAG)) { Blame::Undecided } else { Blame::Version }

@@ -191,9 +191,10 @@ fn an_undoing_does_not_downgrade_a_database_with_an_image_of_the_cluster() {
     for (version, site, code) in [(16, "serve", 0), (17, "false", 8)] {
         project.write("Dockerfile", &format!("FROM web\nRUN echo {version} >/version\n"));
         project.run_ok(&lab, "m1", &format!("image build -t pg:{version} ."));
+        let writes = "command: sh -c 'cp /version /data; exec serve'";
         let services = [
-            format!("given: {{image: 'pg:{version}', stop_grace_period: 1s, volumes: ['one:/data']}}"),
-            "built: {build: ., stop_grace_period: 1s, volumes: ['two:/data']}".to_owned(),
+            format!("given: {{image: 'pg:{version}', {writes}, stop_grace_period: 1s, volumes: ['one:/data']}}"),
+            format!("built: {{build: ., {writes}, stop_grace_period: 1s, volumes: ['two:/data']}}"),
             "worker: {build: ., stop_grace_period: 1s, volumes: ['three:/data']}".to_owned(),
             format!("site: {{image: web, command: sh -c 'sleep 3; {site}', depends_on: [built]}}"),
         ];

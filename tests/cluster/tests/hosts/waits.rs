@@ -31,7 +31,13 @@ fn a_deploy_during_an_outage_updates_the_replicas_that_run() {
     lab.power_off(first["Node"].as_str().unwrap());
     until_health(&lab, "shop", "degraded");
     let update = lab.try_run("m1", &["service", "update", "--env-add", "RELEASE=two", "shop"]);
-    assert!(update.err.contains("E0302") && update.err.contains("is at 1/2") && !update.err.contains("2 old tasks"), "{update:?}");
+    assert!(
+        update.code == 0
+            && update.err.contains("when they can start")
+            && update.err.contains("is at 1/2")
+            && !update.err.contains("2 old tasks"),
+        "{update:?}"
+    );
     assert_eq!(cluster(&lab, "exec shop.2 sh -c 'echo $RELEASE'"), "two\n");
 }
 
@@ -85,8 +91,7 @@ fn sleeping_services_wake_their_dependencies_and_get_safe_updates() {
     assert_eq!(status_of(&lab, "shop.test"), "200");
     until_health(&lab, "app-shop", "sleeping");
     let restored = lab.try_run("m1", &["service", "rollback", "app-shop"]);
-    assert_eq!(restored.code, 7, "a rollback to the release that crashes must start it: {restored:?}");
-    cluster(&lab, "service rollback app-shop");
+    assert_eq!(restored.code, 8, "a rollback to the release that crashes must start it: {restored:?}");
     assert_eq!(status_of(&lab, "shop.test"), "200");
 }
 
@@ -197,7 +202,8 @@ fn a_waiting_deploy_does_not_succeed_if_its_service_is_stopped_or_a_route_is_rep
     let lab = Lab::cluster(&["m1"], &[]);
     let project = Project::new(&lab, "app");
     let write = |command: &str| {
-        let web = format!("web: {{image: web, stop_grace_period: 1s, x-route: 'http://web.test', command: [sh, -c, '{command}']}}");
+        let settings = "stop_grace_period: 1s, x-update-progress-deadline: 30s";
+        let web = format!("web: {{image: web, {settings}, x-route: 'http://web.test', command: [sh, -c, '{command}']}}");
         project.write("compose.yaml", &format!("services:\n  api: {{image: web, x-route: 'http://api.test'}}\n  {web}"));
     };
     let deploy_during = |interfere: &dyn Fn()| {
@@ -218,7 +224,7 @@ fn a_waiting_deploy_does_not_succeed_if_its_service_is_stopped_or_a_route_is_rep
     assert!(replaced.code == 8 && replaced.err.contains("app-api does not run this release"), "{replaced:?}");
     write("sleep 9999");
     let stopped = deploy_during(&|| drop(cluster(&lab, "scale app-web=0")));
-    assert!(stopped.code == 7 && stopped.err.contains("app-web was scaled to zero"), "{stopped:?}");
+    assert!(stopped.code == 8 && stopped.err.contains("a refused connection"), "{stopped:?}");
 }
 
 #[test]

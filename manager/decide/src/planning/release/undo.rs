@@ -166,7 +166,7 @@ impl<'v> Undo<'v> {
             } else if let Some(earlier) = wanted.specs.get(*name).and_then(Option::as_ref).filter(|_| has_run) {
                 notes.extend(other_volumes(released, earlier).into_iter().map(|note| note + "."));
             }
-            if released.is_other_release(&service.spec) && wanted.specs.contains_key(*name) {
+            if released.is_other_release(&service.spec) && service.author.by != Author::ROLLOUT && wanted.specs.contains_key(*name) {
                 notes.push(format!("The manual update of {name} was undone too."));
             }
         }

@@ -89,3 +89,24 @@ fn the_plan_says_whether_an_update_has_downtime_and_whether_the_replicas_share_a
     assert!(alone.starts_with("is down during an update, because only one task") && alone.contains("x-older-image"), "{alone}");
     assert!(shared.starts_with("updates without downtime;") && shared.ends_with("share one host, which has volume shop_data"), "{shared}");
 }
+
+#[test]
+fn a_broken_site_returns_at_once_and_the_rest_of_its_release_when_its_job_has_ended() {
+    let mut bed = cluster();
+    let mut job = None;
+    for (version, site) in [(1, "web:1"), (2, "broken")] {
+        let mut stack = stack_of_images("shop", &[("a", &format!("a:{version}")), ("import", &format!("import:{version}")), ("web", site)]);
+        stack.services[1].spec.mode = ServiceMode::ReplicatedJob { max_concurrent: 1, total: 1 };
+        begin_deploy(&mut bed, &stack);
+        run_for(&mut bed, 30);
+        job = bed.wanted(bed.view().service_by_name("shop-import").unwrap().id).pop().map(|task| task.id);
+        if version == 1 {
+            bed.end(job.unwrap(), TaskState::Complete);
+            finish(&mut bed);
+        }
+    }
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, ReleaseState::InProgress], "a:2 import:2 web:1"));
+    bed.end(job.unwrap(), TaskState::Complete);
+    finish(&mut bed);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "a:1 import:1 web:1"));
+}
