@@ -41,8 +41,8 @@ pub(super) fn next(draft: &Draft<'_>, service: &Service) -> Option<Judgment> {
     }
     let (earlier, release) = (draft.view.spec(service.id, last.target)?, new_release(draft.view, service, last));
     let differs = !is_same_template(earlier, &service.spec) || admission::request(earlier) != admission::request(&service.spec);
-    if !differs && release.is_none() && last.verdict.fault().is_none() {
-        // Other settings and scaling leave the verdict as it is.
+    if !differs && release.is_none() && (last.verdict.fault().is_none() || last.revision == revision) {
+        // Scaling leaves the verdict as it is, and so do other settings unless they may be a fix.
         return (last.revision != revision).then(|| Judgment { target: new.target, revision, ..last.clone() });
     }
     let new = Judgment { baseline: last.baseline, usual_life: last.usual_life, fallbacks: last.fallbacks.clone(), ..new };

@@ -376,7 +376,7 @@ fn a_release_on_the_wrong_port_does_not_succeed_as_a_canary_or_by_going_to_sleep
     let canary = deploy(site, 81, "--timeout 20s");
     assert!(canary.code != 0 && canary.err.contains("the container listens on port 81"), "{canary:?}");
     let why = lab.try_run("m1", &["why", "app-site"]).out;
-    assert!(why.contains("next: return to the previous revision") && !why.contains("service restart"), "{why}");
+    assert!(why.contains("next: change the target port to 81") && !why.contains("service restart"), "{why}");
 
     let sleeper = "shop: {x-route: 'http://shop.test,port=80', x-autoscale: 0..2, x-sleep-after: 15s";
     assert_eq!(deploy(sleeper, 80, "--yes").code, 0);

@@ -110,3 +110,22 @@ fn a_broken_site_returns_at_once_and_the_rest_of_its_release_when_its_job_has_en
     finish(&mut bed);
     assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "a:1 import:1 web:1"));
 }
+
+#[test]
+fn scaling_gives_a_version_no_second_probation() {
+    let mut bed = cluster();
+    for image in ["db:1", "db:2"] {
+        begin_deploy(&mut bed, &changed(image, |spec| spec.release_policy_mut().allows_older_image = Some(false)));
+        finish(&mut bed);
+    }
+    let id = bed.view().service_by_name("shop-db").unwrap().id;
+    let began = |bed: &Testbed| bed.view().service(id).unwrap().judgment.as_ref().unwrap().began;
+    let before = began(&bed);
+    for replicas in [0, 1] {
+        bed.update(id, |spec| spec.mode = ServiceMode::Replicated { replicas });
+        run_for(&mut bed, 2);
+    }
+    bed.broken.insert("db:2".to_owned());
+    run_for(&mut bed, 60);
+    assert_eq!((results(&bed), began(&bed)), (vec![Succeeded, Failed], before));
+}
