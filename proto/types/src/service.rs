@@ -90,10 +90,8 @@ impl Service {
     /// Returns the judge's record, unless the judge has yet to see the latest change.
     #[must_use]
     pub fn current_judgment(&self) -> Option<&crate::verdict::Judgment> {
-        let judgment = self.judgment.as_deref()?;
-        // Any change gives a failed version another chance, even scaling.
-        let is_retried = judgment.verdict.fault().is_some() && self.spec_version > judgment.target;
-        (self.history.last()?.number == judgment.revision && !is_retried).then_some(judgment)
+        let revision = self.history.last()?.number;
+        self.judgment.as_deref().filter(|judgment| judgment.revision == revision)
     }
 
     /// Returns whether the service is a job whose current spec was restored without a run.

@@ -129,3 +129,17 @@ fn scaling_gives_a_version_no_second_probation() {
     run_for(&mut bed, 60);
     assert_eq!((results(&bed), began(&bed)), (vec![Succeeded, Failed], before));
 }
+
+#[test]
+fn a_version_that_was_scaled_during_its_probation_is_still_undone() {
+    let mut bed = cluster();
+    deploy(&mut bed, &[("a", "a:1")]);
+    deploy(&mut bed, &[("a", "a:2")]);
+    let id = bed.view().service_by_name("shop-a").unwrap().id;
+    bed.update(id, |spec| spec.mode = ServiceMode::Replicated { replicas: 3 });
+    run_for(&mut bed, 10);
+    bed.broken.insert("a:2".to_owned());
+    run_for(&mut bed, 60);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "a:1"));
+    assert_eq!(bed.wanted(id).len(), 3);
+}
