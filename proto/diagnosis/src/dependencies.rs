@@ -61,7 +61,7 @@ pub(crate) fn follow(replica: &Replica<'_>, mut finding: Finding, dependents: &[
     let is_updated = service.service.update.as_ref().is_some_and(|update| update.state == UpdateState::Updating && update.base.0 > 0);
     let is_down = || root.kind == FindingKind::JobRunning && snapshot.serving(service).next().is_none();
     if is_updated && (root.kind == FindingKind::JobFailed || is_down()) {
-        finding = finding.with_step("to serve without the job, return to the previous revision", service.rollback_command());
+        finding = finding.with_step("to serve without the job, return to the previous version", service.rollback_command());
     }
     Finding { root_cause: Some(Box::new(root)), ..finding }
 }

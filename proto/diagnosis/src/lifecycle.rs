@@ -98,7 +98,7 @@ pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Find
     let (name, update) = (service.name(), service.service.update.as_ref()?);
     let report = |kind, severity, summary: String| Finding::new(kind, severity, name, summary);
     let (noun, detail) = (if update.state.is_rollback() { "rollback" } else { "update" }, snapshot.quote(update.detail()));
-    let progress = format!("{} of {} run the target revision.", service.updated, count(service.counts.desired, "replica"));
+    let progress = format!("{} of {} run the new version.", service.updated, count(service.counts.desired, "replica"));
     let (rollback, resume) = (service.rollback_command(), format!("cluster rollout resume {name}"));
     let is_by_user = service.service.update_cause() == Some(UpdateCause::User);
     let finding = match service.state {
@@ -114,7 +114,7 @@ pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Find
                 false if update.state.is_rollback() => finding
                     .with_guided_step("remove the cause, then resume it", resume)
                     .with_guided_step("or choose another revision for `rollback --to`", format!("cluster service history {name}")),
-                false => finding.with_step("return to the previous revision", rollback).with_step("or resume the update", resume),
+                false => finding.with_step("return to the previous version", rollback).with_step("or resume the update", resume),
             }
         }
         ServiceState::Canary if service.tasks().all(|task| !task.should_run() || task.spec_version <= update.base) => {
@@ -122,12 +122,12 @@ pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Find
             let replicas = service.counts.desired.max(1) + 1;
             report(FindingKind::Canary, Severity::Waiting, summary)
                 .with_step("add a replica, which becomes a canary", format!("cluster service scale {name}={replicas}"))
-                .with_step("or return to the previous revision", rollback)
+                .with_step("or return to the previous version", rollback)
         }
         ServiceState::Canary => {
             report(FindingKind::Canary, Severity::Waiting, format!("The update of {name} is in its canary phase: {detail}."))
                 .with_step("update the other replicas", format!("cluster rollout promote {name}"))
-                .with_step("or return to the previous revision", rollback)
+                .with_step("or return to the previous version", rollback)
         }
         ServiceState::RollingBack if !is_by_user => {
             let finding = report(FindingKind::Updating, Severity::Waiting, format!("The update of {name} failed: {detail}."));

@@ -149,7 +149,7 @@ fn port_list(ports: &[ContainerPort]) -> String {
 
 /// Adds the steps for a port that is open only in the replicas of the other revision.
 fn with_revision_steps(finding: Finding, service: &ServiceFacts, is_outdated: bool) -> Finding {
-    let finding = finding.with_step("return to the previous revision", service.rollback_command());
+    let finding = finding.with_step("return to the previous version", service.rollback_command());
     match is_outdated && service.state == ServiceState::Canary {
         true => finding.with_step("or update the other replicas", format!("cluster rollout promote {}", service.name())),
         false => finding,

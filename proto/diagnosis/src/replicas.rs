@@ -199,7 +199,7 @@ impl Replica<'_> {
             (TaskState::New | TaskState::Pending, _) => report(format!("{name} has not started: it is about to be scheduled.")),
             (TaskState::Assigned | TaskState::Accepted | TaskState::Preparing, _) => {
                 let is_current = !self.service.outdated.contains(&task.spec_version);
-                let image = container.image.split('@').next().filter(|_| is_current).unwrap_or("of an earlier revision");
+                let image = container.image.split('@').next().filter(|_| is_current).unwrap_or("of an earlier version");
                 report(format!("{name} has not started: {host} is still pulling the image {image} or preparing the container."))
             }
             (TaskState::Ready, Some(at)) => {
