@@ -21,6 +21,7 @@ use crate::base::node_loss::{is_lost, replacement_time};
 use crate::base::template::TemplateContext;
 use crate::base::{constraint, stop_timeout};
 use crate::queries::holds::report_empty_start;
+use crate::queries::sharing::shares_data;
 use crate::queries::{backups, file_copies, host_ties, standbys, users};
 use cluster_types::Obstacle;
 
@@ -230,10 +231,11 @@ impl TaskVolumes<'_> {
 
     /// Returns the reason if the task must wait for a stopping task that may still write to one of
     /// its volumes. Tasks of other slots that should keep running do not block it, because they
-    /// share the volume. A task that is only being prepared never waits.
+    /// share the volume. A task that is only being prepared never waits, and neither does one of a
+    /// service whose containers tolerate other writers.
     fn blocked_by_writer(&self) -> Option<Obstacle> {
-        let starts = self.task.desired == DesiredState::Running;
-        self.spec.task.container.writable_volumes().filter(|_| starts).find_map(|mount| {
+        let may_wait = |_: &&VolumeMount| self.task.desired == DesiredState::Running && !shares_data(self.draft.view, self.spec);
+        self.spec.task.container.writable_volumes().filter(may_wait).find_map(|mount| {
             let name = self.name(mount);
             let writer = self.volumes_named(&name).iter().find_map(|(id, volume)| self.writer(*id, volume))?;
             let service = self.draft.view.service(writer.service);
@@ -246,9 +248,7 @@ impl TaskVolumes<'_> {
         let is_own = !volume.each_node || self.task.node == volume.node;
         let node = volume.node.filter(|node| is_own && self.draft.node(*node).is_some_and(|node| node.is_schedulable()))?;
         let is_same_slot = |other: &Task| (other.service, other.slot) == (self.task.service, self.task.slot);
-        let is_shared = crate::queries::sharing::shares_data(self.draft.view, self.spec);
-        let is_peer = |other: &Task| other.id == self.task.id || is_shared && other.service == self.task.service;
-        let excludes = |other: &Arc<Task>| !is_peer(other) && (is_same_slot(other) || !other.should_run());
+        let excludes = |other: &Arc<Task>| other.id != self.task.id && (is_same_slot(other) || !other.should_run());
         let writes = |other: &Arc<Task>| other.volumes.contains(&id) && excludes(other) && stop_timeout::may_run(self.draft, other);
         self.draft.tasks_on(node).into_iter().find(writes)
     }

@@ -81,6 +81,21 @@ fn a_new_compose_volume_goes_to_a_node_that_all_its_services_can_use() {
     }
 }
 
+/// An update would take such a wait for a lack of room, and stop an old replica that still serves.
+#[test]
+fn replicas_that_share_a_volume_are_placed_while_another_service_is_stopping() {
+    let mut bed = Testbed::new(1);
+    let worker = bed.create(1, with("data", 1));
+    bed.settle();
+    bed.remove(ObjectKey::Service(worker));
+    let mut spec = with("data", 2);
+    spec.release_policy_mut();
+    let web = bed.create(2, spec);
+    bed.pass();
+    assert!(bed.view().tasks_of_service(worker).any(|task| task.status.state == TaskState::Running));
+    assert_eq!(bed.wanted(web).iter().filter(|task| task.node.is_some()).count(), 2);
+}
+
 /// Covers a database that is recreated while the old one is still stopping, and one whose drain is
 /// canceled.
 #[test]
