@@ -10,7 +10,7 @@ parser = argparse.ArgumentParser(prog="tests/releases/judge/run")
 tests = parser.add_subparsers(required=True)
 
 of_broken = tests.add_parser("broken")
-of_broken.add_argument("names", nargs="*", help="the defects to try, or none for all of them")
+of_broken.add_argument("names", nargs="*", help="the defects or single cases to try, or none for all defects")
 of_broken.add_argument("--all", action="store_true", help="try all sixteen variants of each")
 of_broken.add_argument("--at-once", type=int, default=12, help="the number of stacks that run at the same time")
 of_broken.set_defaults(test=broken.run)

@@ -35,6 +35,7 @@ def run(options):
         pair = [VARIANTS[number % 16], VARIANTS[15 - number % 16]]
         if not options.names or defect.name in options.names:
             cases += [(defect, variant) for variant in (VARIANTS if options.all else pair)]
+        cases += [(defect, variant) for variant in VARIANTS if case_name(defect, variant) in options.names]
     if not cases:
         return [f"no defect has one of the names {options.names}"]
     cases.sort(key=lambda case: VARIANTS.index(case[1]) % 8)
@@ -43,8 +44,12 @@ def run(options):
         return [failure for failure in failures if failure]
 
 
+def case_name(defect, variant):
+    return f"{defect.name}-{VARIANTS.index(variant)}"
+
+
 def create_shop(lab, defect, variant):
-    shop = Shop(lab, f"{defect.name}-{VARIANTS.index(variant)}", defect.server)
+    shop = Shop(lab, case_name(defect, variant), defect.server)
     shop.web["mem_limit"] = "128m"
     if variant.health_check:
         shop.web["healthcheck"] = HEALTH_CHECK
