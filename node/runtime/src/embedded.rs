@@ -312,8 +312,8 @@ impl Runtime for EmbeddedRuntime {
         volumes::have_changed(&self.shared, volumes, paths, since).await
     }
 
-    fn is_disk_full(&self) -> bool {
-        [&self.shared.config.data_dir, &self.shared.config.volumes_dir].into_iter().any(|directory| crate::usage::is_full(directory))
+    async fn is_disk_full(&self, task: TaskId) -> bool {
+        volumes::is_disk_full(&self.shared, task).await
     }
 
     async fn volume_sizes(&self, names: &[String]) -> BTreeMap<String, VolumeSize> {

@@ -296,8 +296,8 @@ pub trait Runtime: Send + Sync + 'static {
         true
     }
 
-    /// Returns whether the disk of the containers or of their volumes has no room left.
-    fn is_disk_full(&self) -> bool {
+    /// Returns whether a file system to which a task's container writes has no room left.
+    async fn is_disk_full(&self, _: TaskId) -> bool {
         false
     }
 

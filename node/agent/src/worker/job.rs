@@ -86,8 +86,10 @@ impl JobResult {
         let last_lines = if ended && listen { last_lines(runtime, task).await } else { None };
         let is_disk_full = match &acted {
             // A failed download frees its space again, so only its error tells.
-            Some((_, Outcome::Rejected(_, error) | Outcome::Failed(_, error))) => error.contains(NO_SPACE) || runtime.is_disk_full(),
-            _ => ended && runtime.is_disk_full(),
+            Some((_, Outcome::Rejected(_, error) | Outcome::Failed(_, error))) => {
+                error.contains(NO_SPACE) || runtime.is_disk_full(task).await
+            }
+            _ => ended && runtime.is_disk_full(task).await,
         };
         Self { task, acted, observed, last_lines, is_disk_full }
     }

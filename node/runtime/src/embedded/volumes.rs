@@ -8,6 +8,7 @@ mod generation;
 mod inventory;
 mod rename;
 mod replicated;
+mod room;
 mod transfer;
 mod writers;
 
@@ -34,6 +35,7 @@ pub(super) use inventory::create;
 pub use inventory::volume_names;
 pub(super) use rename::rename;
 pub(super) use replicated::{await_permit, check_replicated};
+pub(super) use room::is_disk_full;
 pub use transfer::export_directory;
 pub(super) use transfer::{export, import};
 pub use writers::VolumeWriters;

@@ -42,9 +42,11 @@ pub(super) fn disk_space(directory: &Path) -> (u64, u64) {
 pub(crate) fn is_full(directory: &Path) -> bool {
     const MIN_BYTES: u64 = 8 << 20;
     const MIN_INODES: u64 = 32;
+    // A small file system would otherwise be full from the start.
+    let min_bytes = MIN_BYTES.min(disk_space(directory).1 / 8);
     // A file system that creates its inodes on demand reports none.
     disk_headroom(directory)
-        .is_some_and(|disk| disk.available < MIN_BYTES || disk.inodes > 0 && disk.inodes - disk.inodes_used < MIN_INODES)
+        .is_some_and(|disk| disk.available < min_bytes || disk.inodes > 0 && disk.inodes - disk.inodes_used < MIN_INODES)
 }
 
 pub(super) fn disk_headroom(directory: &Path) -> Option<DiskHeadroom> {
