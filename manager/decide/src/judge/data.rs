@@ -86,7 +86,10 @@ pub(super) fn may_return(draft: &mut Draft<'_>, service: &Service, earlier: &Ser
     let Some(task) = last_writing_task(view, service) else { return Permission::Granted };
     let Some((spec, node)) = view.spec_of(task).zip(task.node) else { return Permission::Refused };
     let is_common = |kind: &MountKind| data_mounts(earlier).any(|mount| is_same_place(&mount.kind, kind));
-    if spec.task.container.image == *image || !data_mounts(spec).any(|mount| is_common(&mount.kind)) {
+    // A user may have chosen the earlier image for this very data, before it had a chance to start.
+    let mut later = service.history.iter().filter(|revision| revision.number > service.revision_of(task.spec_version));
+    let was_chosen_later = later.any(|it| view.spec(service.id, it.spec_version).is_some_and(|it| it.task.container.image == *image));
+    if spec.task.container.image == *image || was_chosen_later || !data_mounts(spec).any(|mount| is_common(&mount.kind)) {
         return Permission::Granted;
     }
     // The record outlasts the tasks that it was made from. Host paths have none.

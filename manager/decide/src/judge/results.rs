@@ -36,8 +36,10 @@ pub(super) fn decide(draft: &mut Draft<'_>, stack: &str) {
     if latest.1.result.state == ReleaseState::InProgress && !latest.1.result.service.is_empty() {
         return finish_undoing(draft, latest);
     }
-    for stored @ (_, release) in view.releases_of(stack) {
-        if release.number == latest.1.number || release.result.state == ReleaseState::Undoing {
+    let all = Vec::from_iter(view.releases_of(stack));
+    let in_effect = ReleaseState::position_in_effect(&Vec::from_iter(all.iter().map(|(_, release)| release.result.state)));
+    for (position, stored @ (_, release)) in all.into_iter().enumerate() {
+        if release.number == latest.1.number || release.result.state == ReleaseState::Undoing || Some(position) == in_effect {
             conclude(draft, stored);
         }
     }
@@ -72,7 +74,7 @@ fn handle_failure(draft: &mut Draft<'_>, (service, fault): (&Service, &Fault), n
             Err(notes) => result.notes = notes,
         }
     } else if fault.kind == FaultKind::Interruption {
-        result.notes.push("The release is not to blame, so it stays. It continues when it can, or when you deploy again.".to_owned());
+        result.notes.push(members::NOT_TO_BLAME.to_owned());
     }
     failed.iter().for_each(|service| policy::stay(draft, service, ""));
     let judged = undo.judged_release();

@@ -2,9 +2,13 @@
 
 use std::sync::Arc;
 
+use cluster_state::View;
 use cluster_types::release::Release;
-use cluster_types::verdict::{Fault, Verdict};
-use cluster_types::{ONE_OFF_LABEL, Service, Version};
+use cluster_types::verdict::{Fault, FaultKind, Verdict};
+use cluster_types::{Cause, NodeId, NodeState, ONE_OFF_LABEL, Service, Version};
+
+/// What the result of a release says if circumstances have interrupted it.
+pub(crate) const NOT_TO_BLAME: &str = "The release is not to blame, so it stays. It continues when it can, or when you deploy again.";
 
 /// The state of one service of a release.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -55,4 +59,28 @@ fn of_verdict(service: &Service, since: Version) -> Member {
         Verdict::Failed(fault) if judgment.stays => Member::Failed(fault.clone()),
         Verdict::Waiting | Verdict::Failed(_) => Member::Waiting,
     }
+}
+
+/// Returns the services of a release that wait for a host which is down, if nothing else has failed.
+pub(crate) fn held_up<'v>(view: &'v View, members: &[(String, Member)]) -> Vec<&'v Arc<Service>> {
+    let is_blameless = |member: &Member| match member {
+        Member::Serving | Member::Waiting => true,
+        Member::Failed(fault) => fault.kind == FaultKind::Interruption,
+        Member::Replaced(_) => false,
+    };
+    if !members.iter().all(|(_, member)| is_blameless(member)) {
+        return Vec::new();
+    }
+    let unfinished = members.iter().filter(|(_, member)| *member != Member::Serving).filter_map(|(name, _)| view.service_by_name(name));
+    unfinished.filter(|service| waits_for_host(view, service)).collect()
+}
+
+fn waits_for_host(view: &View, service: &Service) -> bool {
+    let is_down = |node: NodeId| view.node(node).is_some_and(|node| node.status.state == NodeState::Down);
+    let has_lost_volume = |name: &str| view.volumes_named(name).filter_map(|named| named.content.volume()?.node).any(is_down);
+    view.tasks_of_service(service.id).filter(|task| task.should_run()).any(|task| match view.with_pending_reason(task).status.cause() {
+        Some(Cause::Volume(name)) => has_lost_volume(&name),
+        Some(Cause::NodeDown) => true,
+        _ => false,
+    })
 }

@@ -78,7 +78,7 @@ fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, autho
     let has_fallback = !before.is_empty() && (last.is_none() || state == Some(ReleaseState::Succeeded) || earlier.iter().any(has_worked));
     let is_running = |service: &&&Arc<Service>| service.job.as_ref().is_some_and(JobStatus::is_running);
     let traits = last.map_or(&new.traits, |(_, release)| &release.traits);
-    let previous = last.zip(state).map(|(last, state)| (last.0.id, unproven(last.1, state, &touched)));
+    let previous = last.zip(state).map(|(last, state)| (last.0.id, unproven(view, last.1, state, &touched)));
     let is_replaced = |name: &String| touched.contains(name) && previous.as_ref().is_none_or(|(_, unproven)| !unproven.contains(name));
     let completed = before.iter().filter(|it| has_completed(view, it)).map(|it| it.spec.name.clone()).filter(is_replaced).collect();
     let release = Release {
@@ -122,29 +122,54 @@ pub fn id_of(seed: u128) -> NamedId {
     IdStream::new(2, seed).next_id()
 }
 
-/// Returns the result of an open release that another one follows.
+/// Returns the result of an open release that another one follows. One that only waits for a host stays in effect,
+/// because its other services may have served for a long time.
 fn ending(view: &View, stored: Stored<'_>) -> Option<ReleaseResult> {
-    let serves = || members::forward(stored.1, |name| view.service_by_name(name).cloned()).iter().all(|(_, it)| *it == Member::Serving);
+    let all = members::forward(stored.1, |name| view.service_by_name(name).cloned());
+    let serving = all.iter().filter(|(_, member)| *member == Member::Serving).count();
     let result = stored.1.result.clone();
-    match result.state {
-        ReleaseState::InProgress if serves() => Some(ReleaseResult { state: ReleaseState::Succeeded, ..result }),
-        ReleaseState::InProgress => {
+    match (result.state, members::held_up(view, &all).first()) {
+        (ReleaseState::InProgress, _) if serving == all.len() => Some(ReleaseResult { state: ReleaseState::Succeeded, ..result }),
+        (ReleaseState::InProgress, Some(waiting)) if serving > 0 => Some(ReleaseResult {
+            state: ReleaseState::Failed,
+            service: waiting.spec.name.clone(),
+            reason: format!("{} waits for a host that is down", waiting.spec.name),
+            notes: vec![members::NOT_TO_BLAME.to_owned()],
+            ..result
+        }),
+        (ReleaseState::InProgress, _) => {
             let reason = format!("release {} replaced it before it had served", stored.1.number + 1);
             Some(ReleaseResult { state: ReleaseState::Superseded, reason, ..result })
         }
-        ReleaseState::Undoing => Some(ReleaseResult { state: ReleaseState::Undone, ..result }),
+        (ReleaseState::Undoing, _) => Some(ReleaseResult { state: ReleaseState::Undone, ..result }),
         _ => None,
     }
 }
 
 /// Returns the services for which an undoing must go back further than the previous release.
-fn unproven(previous: &Release, state: ReleaseState, touched: &BTreeSet<String>) -> BTreeSet<String> {
+fn unproven(view: &View, previous: &Release, state: ReleaseState, touched: &BTreeSet<String>) -> BTreeSet<String> {
+    let kept = kept_while_host_is_down(view, previous);
     let is_unproven = |name: &String, has_earlier: bool| match state {
         ReleaseState::Superseded => previous.result.state.is_open(),
-        ReleaseState::Failed => has_earlier && touched.contains(name),
+        ReleaseState::Failed => has_earlier && touched.contains(name) && !kept.contains(name),
         _ => false,
     };
     previous.changed.iter().filter(|(name, changed)| is_unproven(name, changed.before.is_some())).map(|(name, _)| name.clone()).collect()
+}
+
+/// Returns the services to which an undoing may return although their release waits for a host. A job is not among
+/// those that wait, because a return does not run it, and neither is a service that needs such a job.
+fn kept_while_host_is_down(view: &View, release: &Release) -> BTreeSet<String> {
+    let all = members::forward(release, |name| view.service_by_name(name).cloned());
+    let waiting = members::held_up(view, &all);
+    if waiting.is_empty() {
+        return BTreeSet::new();
+    }
+    let serving = BTreeSet::from_iter(all.into_iter().filter(|(_, member)| *member == Member::Serving).map(|(name, _)| name));
+    let is_ready = |name: &str| serving.contains(name) || !release.changed.contains_key(name);
+    let can_resume = |service: &&Arc<Service>| !service.spec.mode.is_job() && service.spec.dependencies().all(is_ready);
+    let resuming = Vec::from_iter(waiting.into_iter().filter(can_resume).map(|service| service.spec.name.clone()));
+    serving.into_iter().chain(resuming).collect()
 }
 
 /// Removes the oldest releases. The last one that succeeded stays, however many have failed since.
