@@ -153,8 +153,12 @@ fn failed_probation(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Findi
     let name = service.name();
     let summary = format!("The last update of {name} has failed, and is still in effect: {}.", snapshot.quote(&fault.reason));
     let finding = Finding::new(FindingKind::UpdatePaused, Severity::Failing, name, summary);
+    let mut finding = as_failed_update(finding, snapshot, service, "is still in effect");
+    if let Some((stack, number)) = service.released_with.as_ref().zip(judgment.release) {
+        finding = finding.with_evidence([format!("`cluster history -p {stack} {number}` says why it was not undone.")]);
+    }
     Some(
-        as_failed_update(finding, snapshot, service, "is still in effect")
+        finding
             .with_step("return to the previous version", service.rollback_command())
             .with_step("or give this one another chance", format!("cluster service restart {name}")),
     )

@@ -263,7 +263,7 @@ async fn describe_result(client: &Client, stack: &str, number: u64) -> Result<St
             format!("release {number} of {stack} is in progress until its updates are promoted or resumed; see: cluster status")
         }
         Some((_, release)) if release.is_current && !release.is_superseded && release.probation_until_ms > 0 => {
-            format!("{stack} runs release {number}; the managers keep watching it, and undo it if it fails")
+            format!("{stack} runs release {number}; the managers keep watching it")
         }
         Some((_, release)) if release.is_current && !release.is_superseded => format!("{stack} runs release {number}"),
         _ => format!("a later change has followed release {number} of {stack}; see what runs: cluster history -p {stack}"),

@@ -113,7 +113,7 @@ async fn undone(client: &Client, name: &str, release: &ReleaseView, observed: Op
     let (what, exit, state) = match release.state() {
         ReleaseOutcome::Undone => ("was rolled back", Exit::RolledBack, "The previous version is serving."),
         ReleaseOutcome::InProgress => ("is being rolled back", Exit::RolledBack, "The managers continue to restore the previous version."),
-        _ => ("could not be rolled back", Exit::Tasks, "The previous version is restored, but is not healthy."),
+        _ => ("was rolled back", Exit::Tasks, "The previous version is restored, but it does not work either."),
     };
     let mut failure =
         Failure::new(if exit == Exit::Tasks { "E0301" } else { "E0305" }, format!("{name} {what}, because {} failed", content.service))
