@@ -84,6 +84,10 @@ fn update_judgment(draft: &mut Draft<'_>, service: &Service) {
     if let Some(fault) = fault.filter(|_| judgment.verdict == Verdict::Waiting) {
         judgment.verdict = Verdict::Failed(fault);
     }
+    // The routers must stop sending requests to the containers of a comparison that has ended.
+    if service.judgment.as_deref().is_some_and(probation::is_comparing) && !probation::is_comparing(&judgment) {
+        signs::watch_traffic(draft, service, &judgment, None);
+    }
     if service.judgment.as_deref() != Some(&judgment) {
         draft.push(Change::Service(service.id, ServiceStep::Judged(Box::new(judgment))));
     }
@@ -106,10 +110,7 @@ fn wait(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) {
     draft.judge_again(service.id);
     opening::measure_baseline(draft, service, judgment);
     canary::analyze(draft, service, judgment);
-    // The first replicas have the traffic long before a slow update ends.
-    let has_traffic =
-        service.update.as_ref().is_some_and(|it| it.proven && it.state == UpdateState::Updating && it.target >= judgment.target);
-    let is_watched = has_traffic && !probation::length(draft.view, service, judgment).is_zero();
+    let is_watched = has_traffic(service, judgment) && !probation::length(draft.view, service, judgment).is_zero();
     if let Some(fault) = is_watched.then(|| probation::watch(draft, service, judgment)).flatten() {
         judgment.verdict = Verdict::Failed(fault);
         return;
@@ -118,6 +119,15 @@ fn wait(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) {
         Standing::Waiting => {}
         Standing::Serving => begin_probation(draft, service, judgment),
         Standing::Failed(fault) => judgment.verdict = Verdict::Failed(fault),
+    }
+}
+
+/// The first replicas have the traffic long before a slow update ends, and so do canaries that wait for a user.
+fn has_traffic(service: &Service, judgment: &Judgment) -> bool {
+    match service.update.as_ref().filter(|update| update.target >= judgment.target) {
+        Some(update) if update.state == UpdateState::Updating => update.proven,
+        Some(update) if update.state == UpdateState::Canary => !service.awaits_canary_analysis(),
+        Some(_) | None => false,
     }
 }
 

@@ -13,6 +13,7 @@ use cluster_decide::{Dirty, pass};
 use cluster_seeds::Trace;
 use cluster_state::{State, View};
 use cluster_types::evidence::{Answer, PROBE_TIMEOUT, Question, Reply, TrafficQuery};
+use cluster_types::verdict::COMPARISON_LABEL;
 use cluster_types::*;
 
 use crate::hosts::Hosts;
@@ -122,7 +123,7 @@ impl Leader {
         for _ in 0..MAX_PASSES {
             let memory = &mut self.memory;
             if !std::mem::take(&mut memory.is_due) && memory.wake_at.is_none_or(|at| at > now) {
-                return Ok(());
+                return self.check_diversions();
             }
             let (heard, evidence) = (Some(Arc::new(memory.heard.clone())), Some(Arc::clone(&memory.evidence)));
             let measurements = Measurements { since: memory.since, heard, memory: None, evidence, disks: Arc::clone(&memory.disks) };
@@ -143,6 +144,15 @@ impl Leader {
             }
         }
         Err("the passes never come to rest".to_owned())
+    }
+
+    fn check_diversions(&self) -> Result<(), String> {
+        let view = self.view();
+        let has_copies = |id: &ServiceId| view.services().any(|it| it.spec.labels.get(COMPARISON_LABEL) == Some(&id.to_string()));
+        match self.memory.watched.iter().any(|(id, (query, _))| query.diversion.is_some() && !has_copies(id)) {
+            true => Err("requests are diverted to containers that have been removed".to_owned()),
+            false => Ok(()),
+        }
     }
 
     /// Delivers the replies of the hosts, and the reports of the router.

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_types::evidence::{Answer, Counts, Diversion, PROBE_TIMEOUT, PathKey, PathReport, ProbeRequest, Quality};
-use cluster_types::verdict::{Comparison, ComparisonState, DEFAULT_PROBATION, Fault, FaultKind, Judgment};
+use cluster_types::verdict::{Comparison, ComparisonState, DEFAULT_PROBATION, Fallback, Fault, FaultKind, Judgment};
 use cluster_types::{Service, ServiceSpec, Task, TaskState, Timestamp, bug};
 
 use super::copies::{self, Role};
@@ -77,17 +77,39 @@ pub(super) fn evaluate(draft: &mut Draft<'_>, service: &Service, judgment: &mut 
             let stopped = stopped_for_good(&signs).map(|task| explain::exit_fault(draft, service, task, FaultKind::Probation));
             let Some(containers) = containers else { return stopped };
             let fault = stopped.or_else(|| Trial { service, judgment, comparison, signs: &signs, containers }.fault(draft));
-            if fault.is_some() || (draft.now..=draft.now.plus(DEFAULT_PROBATION)).contains(&comparison.until) {
+            let until = if signs.paths.iter().any(is_one_sided) { comparison.since.plus(DEFAULT_PROBATION) } else { comparison.until };
+            if fault.is_some() || (draft.now..=draft.now.plus(DEFAULT_PROBATION)).contains(&until) {
                 return fault;
+            }
+            if !signs.are_absent() {
+                distrust_fallback(judgment);
             }
             ComparisonState::NoDifference
         }
     };
+    if state == ComparisonState::EarlierFailed {
+        distrust_fallback(judgment);
+    }
     if state != ComparisonState::Impossible {
         judgment.dismissed = draft.view.index();
     }
     judgment.comparison = Some(Comparison { until: draft.now, state, ..comparison });
     None
+}
+
+/// Gives up a fallback that has not finished its own probation, and that fails like its successor. It may have brought
+/// the fault, so the next comparison is with the version before it, and a return undoes both.
+fn distrust_fallback(judgment: &mut Judgment) {
+    if let [_, .., Fallback { release, .. }] = judgment.fallbacks[..] {
+        judgment.release = release.or(judgment.release);
+        judgment.fallbacks.pop();
+    }
+}
+
+/// Returns whether the live requests for a path speak against the new version so far. On a quiet site, they need
+/// longer than the rest of a comparison to become conclusive.
+fn is_one_sided(path: &PathReport) -> bool {
+    path.current.failed >= path.current.succeeded.max(1) && path.earlier.failed == 0
 }
 
 /// The containers of a comparison whose earlier version serves.

@@ -146,7 +146,8 @@ pub(super) fn measure_baseline(draft: &mut Draft<'_>, service: &Service, judgmen
     };
     let is_outdated =
         |received| draft.now.since(received) >= BASELINE_INTERVAL && view.tasks_of_service(service.id).any(|it| is_refused(it));
-    if let Some(request) = admission::request_for(spec, &policy.probe).filter(|_| last.is_none_or(|last| is_outdated(last.received))) {
+    let request = admission::request_for(spec, &policy.probe).filter(|request| admission::may_try(view, &service.spec, request));
+    if let Some(request) = request.filter(|_| last.is_none_or(|last| is_outdated(last.received))) {
         admission::probe(draft, service, Topic::Baseline, task, &request);
     }
 }
@@ -162,7 +163,9 @@ fn is_credible(known: Option<Answer>, answer: Answer) -> bool {
 pub(super) fn note_success(draft: &Draft<'_>, service: &Service, judgment: &mut Judgment) {
     let running = draft.view.tasks_of_service(service.id).filter(|task| task.should_run() && task.status.state == TaskState::Running);
     let answers = running.filter_map(|task| admission::replies(draft, service, Topic::Admission(task.id))?.last()?.answer());
-    judgment.baseline = answers.max_by_key(|answer| answer.quality()).or(judgment.baseline);
+    // A version that is not probed may have stopped speaking HTTP.
+    let known = judgment.baseline.filter(|_| admission::request(&service.spec).is_some());
+    judgment.baseline = answers.max_by_key(|answer| answer.quality()).or(known);
     let is_same =
         |fallback: &mut Fallback| draft.view.spec(service.id, fallback.version).is_some_and(|it| it.template() == service.spec.template());
     while let Some(fallback) = judgment.fallbacks.pop_if(is_same) {

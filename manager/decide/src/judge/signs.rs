@@ -72,6 +72,8 @@ impl<'v> Signs<'v> {
         signs.replicas.sort_by_key(|task| (task.life.ran, task.id));
         signs.unhealthy = signs.replicas.iter().copied().find(|task| task.status.is_unhealthy());
         if draft.measurements.evidence.is_some() && !service.spec.mode.is_job() {
+            // Any version fails requests during an outage.
+            let since = blame::latest_outage(draft, service).map_or(since, |outage| outage.ended.max(since));
             signs.add_probes(draft, service, since);
             signs.add_traffic(draft, service, judgment, since, diversion);
         }
@@ -95,8 +97,7 @@ impl<'v> Signs<'v> {
         let may_sleep = service.spec.starts_on_request() || service.spec.task.container.sleep_after().is_some();
         let Some((request, required)) = admission::request(&service.spec).zip(expected(service)).filter(|_| !may_sleep) else { return };
         let replies = admission::replies(draft, service, Topic::Watch).unwrap_or_default();
-        let recovered = blame::latest_outage(draft, service).map(|outage| outage.ended);
-        let since = self.replicas.first().and_then(|oldest| oldest.life.ran).max(recovered).map_or(since, |at| at.max(since));
+        let since = self.replicas.first().and_then(|oldest| oldest.life.ran).map_or(since, |at| at.max(since));
         let has_failed = |reply: &&Observation| reply.asked >= since && reply.answer().is_some_and(|answer| answer.quality() < required);
         self.failed_probes = replies.iter().rev().take_while(has_failed).cloned().collect();
         let interval = if self.failed_probes.is_empty() { WATCH_INTERVAL } else { SUSPICIOUS_WATCH_INTERVAL };

@@ -6,6 +6,7 @@ use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_state::View;
 use cluster_types::evidence::{Answer, ProbeRequest, Quality, Question, Reply};
 use cluster_types::route::{AppProtocol, Middleware};
 use cluster_types::verdict::ProbePath;
@@ -14,7 +15,7 @@ use cluster_types::{NetworkMode, Protocol, Route, Scheme, Service, ServiceSpec, 
 use super::blame;
 use crate::base::draft::Draft;
 use crate::base::evidence::{Inquiry, Observation, Topic};
-use crate::storage::writers::is_deployed_database;
+use crate::storage::writers::{is_built, is_deployed_database, is_engine_data};
 
 /// How long a container may take to start.
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(120);
@@ -25,8 +26,11 @@ const ERROR_TIMEOUT: Duration = Duration::from_secs(20);
 /// The shortest and the longest time between two probes. Between them, it is a tenth of the container's age.
 const PROBE_INTERVALS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
 
-/// The published ports that are probed, because web servers and frameworks listen there by default.
+/// The ports on which web servers and frameworks listen by default.
 const HTTP_PORTS: [u16; 5] = [80, 3000, 5000, 8000, 8080];
+
+/// The port that makes a node probe those on which the container listens.
+const ANY_PORT: u16 = 0;
 
 /// Whether a container may get traffic.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -66,9 +70,21 @@ pub(crate) fn request_for(spec: &ServiceSpec, path: &ProbePath) -> Option<ProbeR
         return Some(ProbeRequest { port: route.port, protocol: route.protocol, scheme: route.scheme, host, target });
     }
     let targets = || spec.ports.iter().filter(|port| port.protocol == Protocol::Tcp).map(|port| port.target);
-    let port = targets().find(|port| HTTP_PORTS.contains(port)).or_else(|| targets().next().filter(|_| chosen.is_some()))?;
+    let has_own_ports = spec.task.network != NetworkMode::Host && spec.task.sidecar_of().is_none();
+    let port = targets().find(|port| HTTP_PORTS.contains(port)).or_else(|| targets().next()).or(has_own_ports.then_some(ANY_PORT))?;
     let (host, target) = ("localhost".to_owned(), chosen.unwrap_or_else(|| "/".to_owned()));
     Some(ProbeRequest { port, protocol: AppProtocol::Http, scheme: Scheme::Http, host, target })
+}
+
+/// Returns whether a request may be sent to find out if a service speaks HTTP. A server of another protocol may take it
+/// for data or for an attack, so on an unusual port only a stack's own program gets it.
+pub(crate) fn may_try(view: &View, spec: &ServiceSpec, request: &ProbeRequest) -> bool {
+    let is_web_server = !spec.routes.is_empty() || HTTP_PORTS.contains(&request.port) || has_own_path(spec);
+    is_web_server || is_built(view, spec) && !spec.task.container.mounts.iter().any(|mount| is_engine_data(spec, mount))
+}
+
+fn has_own_path(spec: &ServiceSpec) -> bool {
+    spec.release_policy().is_some_and(|policy| matches!(policy.probe, ProbePath::Path(_)))
 }
 
 /// Returns the path that a container gets when a client requests that of its route.
@@ -112,12 +128,12 @@ pub(crate) fn replies(draft: &Draft<'_>, service: &Service, topic: Topic) -> Opt
 /// Returns the worst answer that is as good as that of the version before.
 pub(crate) fn required(service: &Service) -> Quality {
     let baseline = service.judgment.as_ref().and_then(|judgment| judgment.baseline).map(Answer::quality);
-    let has_own_path = service.spec.release_policy().is_some_and(|policy| matches!(policy.probe, ProbePath::Path(_)));
+    // A service without routes may not speak HTTP.
+    let is_routed = !service.spec.routes.is_empty();
     match baseline {
-        Some(quality) if quality > Quality::Absent => quality,
-        _ if has_own_path => Quality::Good,
-        // A published port may not speak HTTP.
-        _ if service.spec.routes.is_empty() => Quality::Absent,
+        Some(quality) if quality > Quality::Mute || is_routed && quality > Quality::Absent => quality,
+        _ if has_own_path(&service.spec) => Quality::Good,
+        _ if !is_routed => Quality::Absent,
         _ => Quality::ServerError,
     }
 }

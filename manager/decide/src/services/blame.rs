@@ -141,9 +141,16 @@ fn dependencies<'v>(view: &'v View, service: &Service) -> Vec<&'v Arc<Service>> 
     let is_needed = |other: &&Arc<Service>| {
         let has_completed = || view.tasks_of_service(other.id).any(|task| task.should_run() && task.status.state == TaskState::Complete);
         let is_seed = other.spec.may_complete() && !is_stacks_database(&other.spec) && has_completed();
-        other.id != service.id && !other.spec.mode.is_job() && other.spec.mode.tasks() != Some(0) && !is_seed
+        other.id != service.id && !other.spec.mode.is_job() && !is_switched_off(other, service) && !is_seed
     };
     names.iter().filter_map(|name| view.service_by_name(name)).filter(is_needed).collect()
+}
+
+/// Returns whether a version must work without a dependency that is scaled to zero. It need not if a user has stopped the
+/// dependency since the version was deployed.
+fn is_switched_off(dependency: &Service, service: &Service) -> bool {
+    let was_stopped_later = service.judgment.as_ref().is_some_and(|judgment| dependency.spec_version > judgment.target);
+    dependency.spec.mode.tasks() == Some(0) && (!was_stopped_later || dependency.spec.starts_on_request())
 }
 
 /// Returns whether a version is to blame for a task that fits on no node. It is if it needs more than `earlier` did,

@@ -24,8 +24,14 @@ pub(crate) fn is_database(view: &View, spec: &ServiceSpec, stack: &BTreeMap<Stri
     let Some(own) = image(spec).filter(|_| has_data(spec) && spec.routes.is_empty() && !spec.mode.is_job()) else { return false };
     let is_same = |other: ImageRef| other.repository == own.repository || other.digest.is_some() && other.digest == own.digest;
     let is_site = |other: &Arc<ServiceSpec>| !other.routes.is_empty() && image(other).is_some_and(is_same);
-    let is_built = tags(view, &own.cluster_repository()).any(|tag| stack_of(&tag.labels).is_some());
-    !stack.values().any(is_site) && (!is_built || stack.values().any(|other| other.dependencies().any(|name| name == spec.name)))
+    let is_needed = || stack.values().any(|other| other.dependencies().any(|name| name == spec.name));
+    !stack.values().any(is_site) && (!is_built(view, spec) || is_needed())
+}
+
+/// Returns whether a deploy has built the image of a service.
+pub(crate) fn is_built(view: &View, spec: &ServiceSpec) -> bool {
+    let image = spec.task.container.image.parse::<ImageRef>();
+    image.is_ok_and(|image| tags(view, &image.cluster_repository()).any(|tag| stack_of(&tag.labels).is_some()))
 }
 
 /// Like [`is_database`], among the services that exist now.

@@ -65,3 +65,63 @@ fn a_manual_update_that_answers_worse_gets_no_request() {
     });
     assert_eq!(exit.code(), Some(8), "{:?}", update.wait_with_output());
 }
+
+/// Writes a project whose image serves on port 4000, and whose first page has a status.
+fn write_backend(project: &Project, release: u8, status: u16, services: &str) {
+    project.write("index.cgi", &format!("#!/bin/sh\necho Status: {status} Home\necho\n"));
+    project.write("upload", "#!/bin/sh\nhead -c 9000 /bin/busybox >/uploads/$$ || echo Status: 500 Full\necho\n");
+    project.write("Dockerfile", &format!("FROM web\nCOPY --chmod=755 index.cgi upload /www/cgi-bin/\nENV PORT=4000 RELEASE={release}\n"));
+    project.write("compose.yaml", &format!("services:\n{services}\n"));
+}
+
+#[test]
+fn a_broken_backend_is_undone_although_it_has_no_route_and_no_usual_port() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    for (stack, ports) in [("hidden", "[]"), ("published", "['9090:4000']")] {
+        let project = Project::new(&lab, stack);
+        let services = format!("  api: {{build: ., ports: {ports}}}\n  worker: {{build: ., command: sleep 999, init: true}}");
+        for (release, status, code) in [(1, 200, 0), (2, 200, 0), (3, 500, 8)] {
+            write_backend(&project, release, status, &services);
+            let deployed = project.try_run(&lab, "m1", "deploy");
+            assert_eq!(deployed.code, code, "{deployed:?}");
+            assert_eq!(deployed.err.contains("with status 500, where the previous version gave status 200"), code == 8, "{deployed:?}");
+        }
+    }
+}
+
+#[test]
+fn a_full_disk_below_a_host_path_undoes_no_release() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let (project, disk) = (Project::new(&lab, "shop"), lab.directory().join("uploads"));
+    let disk = disk.display();
+    assert_eq!(lab.shell("m1", &format!("mkdir {disk} && mount -t tmpfs -o size=2m tmpfs {disk}")).code, 0);
+    let site = format!("  site: {{build: ., x-route: 'http://shop.test,port=4000', x-older-image: allow, volumes: ['{disk}:/uploads']}}");
+    for release in [1, 2] {
+        write_backend(&project, release, 200, &site);
+        project.run_ok(&lab, "m1", "deploy");
+        lab.until("uploads work", || (status_of(&lab, "GET", "upload") == "200").then_some(()));
+    }
+    lab.shell("m1", &format!("cat /dev/zero >{disk}/big"));
+    let began = std::time::Instant::now();
+    lab.until("the failures have lasted long enough", || {
+        assert_eq!(status_of(&lab, "GET", "upload"), "500");
+        (began.elapsed().as_secs() > 15).then_some(())
+    });
+    assert_eq!(results(&lab, "m1", "shop"), ["succeeded", "succeeded"]);
+}
+
+#[test]
+fn a_broken_canary_is_undone_while_it_waits_for_a_user() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    for (release, status) in [(1, 200), (2, 500)] {
+        write(&project, release, status);
+        let site = "build: ., x-route: 'http://shop.test', x-canary: {replicas: 1}, deploy: {replicas: 2}";
+        project.write("compose.yaml", &format!("services:\n  site: {{{site}}}\n"));
+        project.run_ok(&lab, "m1", "deploy");
+    }
+    lab.until("it is undone", || {
+        status_of(&lab, "GET", "cart");
+        (results(&lab, "m1", "shop") == ["succeeded", "undone"]).then_some(())
+    });
+}

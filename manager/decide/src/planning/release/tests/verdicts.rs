@@ -143,3 +143,56 @@ fn a_version_that_was_scaled_during_its_probation_is_still_undone() {
     assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "a:1"));
     assert_eq!(bed.wanted(id).len(), 3);
 }
+
+#[test]
+fn a_fix_that_was_shipped_while_a_host_is_down_survives_the_next_broken_release() {
+    for wait in [30, 200] {
+        let mut bed = cluster();
+        let mut second = node(2);
+        second.description.format = FormatVersion::CURRENT;
+        bed.apply(vec![Change::Create(Object::Node(Arc::new(second)))]);
+        bed.create_volume(1, "shop_data", 2);
+        for (files, web, seconds) in [("db:1", "web:1", 30), ("db:2", "web:2", wait), ("db:3", "broken", 200)] {
+            let mut stack = stack_of_images("shop", &[("db", files), ("web", web)]);
+            stack.services[0].spec.labels.insert(cluster_types::spec::DATABASE_LABEL.to_owned(), "false".to_owned());
+            stack.services[0].spec.release_policy_mut().allows_older_image = Some(false);
+            begin_deploy(&mut bed, &stack);
+            run_for(&mut bed, seconds);
+            bed.set_node(2, NodeState::Down);
+        }
+        assert_eq!(images(&bed), "db:2 web:2");
+        bed.set_node(2, NodeState::Ready);
+        run_for(&mut bed, 100);
+        assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Succeeded, Undone], "db:2 web:2"));
+    }
+}
+
+#[test]
+fn a_dependency_that_a_user_has_stopped_undoes_no_release() {
+    let mut bed = cluster();
+    for image in ["web:1", "web:2"] {
+        let mut stack = stack_of_images("shop", &[("db", "db:1"), ("web", image)]);
+        stack.services[1].spec.update.order = UpdateOrder::StopFirst;
+        begin_deploy(&mut bed, &stack);
+        finish(&mut bed);
+    }
+    let db = bed.view().service_by_name("shop-db").unwrap().id;
+    bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 0 });
+    bed.broken.insert("web:2".to_owned());
+    run_for(&mut bed, 60);
+    assert_eq!(results(&bed), [Succeeded, Succeeded]);
+    bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 1 });
+    run_for(&mut bed, 200);
+    assert_eq!(results(&bed), [Succeeded, Undone], "it still crashes after the outage");
+}
+
+#[test]
+fn a_release_on_top_of_a_broken_one_does_not_excuse_it() {
+    let mut bed = cluster();
+    for image in ["web:1", "web:2", "web:3"] {
+        deploy(&mut bed, &[("web", image)]);
+    }
+    bed.broken.extend(["web:2", "web:3"].map(str::to_owned));
+    run_for(&mut bed, 90);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone, Undone], "web:1"));
+}
