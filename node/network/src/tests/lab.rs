@@ -149,6 +149,10 @@ impl TestNamespace {
             "ip -o link | sed 's/^[0-9]*: //; s/@if[0-9]*//; s/ qlen [0-9]*//' | sort; ip -o -4 addr | sed 's/^[0-9]*: //'| sort; \
              ip -4 rule | sort; ip -4 route show table all | sort; ip neigh show nud permanent | sort; bridge fdb | grep -v '33:33\\|01:00' | sort; nft list ruleset | sort",
         );
+        // A namespace may be prepared while `ip` lists the interfaces.
+        if text.contains("Dump was interrupted") {
+            return self.snapshot();
+        }
         // The number of prepared namespaces varies, so their interfaces are excluded.
         // `ip` also warns about any named namespace on the machine that is just being created or removed.
         let is_stable = |line: &&str| !line.starts_with("clu") && !line.contains("Peer netns reference is invalid");
