@@ -107,7 +107,7 @@ fn handle_exit(observed: &ObservedContainer, memory: &mut TaskMemory, at: Timest
         return memory.end(TaskState::Complete, "finished", None, at);
     }
     let error = match (&observed.error, code) {
-        (Some(error), _) => (observed.cause.clone(), error.clone()),
+        (Some(error), _) => (observed.cause.clone().or(memory.rebooted.then_some(Cause::HostRestarted)), error.clone()),
         (None, _) if observed.container.oom_killed => {
             (Some(Cause::OutOfMemory), "killed by the kernel: the container exceeded its memory limit".to_owned())
         }

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_network::namespace;
-use cluster_types::TaskId;
+use cluster_types::{Cause, TaskId};
 use tokio::time::timeout;
 
 use super::container::Container;
@@ -66,6 +66,8 @@ async fn recover_container(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Con
         start::wait_for_pending_start(&directory).await;
     }
     let started = record::load::<StartRecord>(&directory.state()).unwrap_or_default();
+    // This is checked first, because a monitor writes the exit file before it ends.
+    let is_gone = started.as_ref().is_some_and(|started| !started.monitor.is_alive() && !started.init.is_alive());
     let exit = record::load::<ExitRecord>(&directory.exit()).unwrap_or_default();
     let leases: Vec<_> = record.upload_images.iter().chain([&record.image_id]).filter_map(|id| shared.config.images.hold(id)).collect();
     let container = Arc::new(Container::prepared(directory, record, Some(Box::new(leases))));
@@ -93,6 +95,10 @@ async fn recover_container(shared: &Arc<Shared>, task: TaskId) -> Option<Arc<Con
             }
             container.set_output_mask(secrets::of_running(&container.record, started.init));
             container.set_running(&started);
+            // A host that is itself a container keeps the kernel's boot ID when it restarts.
+            if is_gone {
+                container.set_exit_error(Cause::HostRestarted, UNKNOWN_EXIT_REASON);
+            }
             watch::spawn(shared, &container);
         }
         // A container prepared during this boot is still usable, unless its network namespace is

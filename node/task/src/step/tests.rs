@@ -184,6 +184,17 @@ fn a_reboot_fails_started_tasks_and_keeps_unstarted_ones() {
 }
 
 #[test]
+fn a_reboot_is_the_cause_of_an_exit_that_the_runtime_explains_itself() {
+    let mut world = World::default();
+    world.settle(Some(DesiredState::Running));
+    world.container =
+        ObservedContainer { phase: ContainerPhase::Exited, error: Some("unknown".to_owned()), ..ObservedContainer::default() };
+    world.ram.rebooted = true;
+    world.settle(Some(DesiredState::Running));
+    assert_eq!(world.ram.status.cause(), Some(Cause::HostRestarted));
+}
+
+#[test]
 fn a_start_interrupted_by_a_reboot_is_not_retried() {
     let mut world = World::default();
     world.settle(Some(DesiredState::Ready));

@@ -125,3 +125,22 @@ fn a_broken_canary_is_undone_while_it_waits_for_a_user() {
         (results(&lab, "m1", "shop") == ["succeeded", "undone"]).then_some(())
     });
 }
+
+#[test]
+fn power_cuts_during_the_probation_undo_nothing() {
+    let mut lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "shop");
+    let placement = "deploy: {placement: {constraints: [node.hostname==w1]}}";
+    let site =
+        format!("  site: {{build: ., x-route: 'http://shop.test,port=4000', volumes: ['up:/uploads'], {placement}}}\nvolumes: {{up: }}");
+    for release in [1, 2] {
+        write_backend(&project, release, 200, &site);
+        project.run_ok(&lab, "m1", "deploy");
+    }
+    for _ in 0..3 {
+        lab.power_off("w1");
+        lab.power_on("w1");
+        lab.until("the site works again", || (status_of(&lab, "GET", "index.cgi") == "200").then_some(()));
+    }
+    assert_eq!(results(&lab, "m1", "shop"), ["succeeded", "succeeded"]);
+}
