@@ -30,11 +30,12 @@ mod unscaled;
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use cluster_types::verdict::{FaultKind, Judgment, Verdict};
+use cluster_types::verdict::{Fault, FaultKind, Judgment, Verdict};
 use cluster_types::{Change, Service, ServiceStep, UpdateState, stack_of};
 
 use self::standing::Standing;
 use crate::base::draft::Draft;
+use crate::services::{admission, exits};
 
 /// How often a failed change is checked for a recovery that no event of its own shows.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(30);
@@ -109,9 +110,10 @@ fn advance(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) {
 fn wait(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) {
     draft.judge_again(service.id);
     opening::measure_baseline(draft, service, judgment);
-    canary::analyze(draft, service, judgment);
-    let is_watched = has_traffic(service, judgment) && !probation::length(draft.view, service, judgment).is_zero();
-    if let Some(fault) = is_watched.then(|| probation::watch(draft, service, judgment)).flatten() {
+    if !probation::is_comparing(judgment) {
+        canary::analyze(draft, service, judgment);
+    }
+    if let Some(fault) = watch_early(draft, service, judgment) {
         judgment.verdict = Verdict::Failed(fault);
         return;
     }
@@ -120,6 +122,19 @@ fn wait(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) {
         Standing::Serving => begin_probation(draft, service, judgment),
         Standing::Failed(fault) => judgment.verdict = Verdict::Failed(fault),
     }
+}
+
+/// Returns the fault of a change that does not serve yet, but whose first replicas have traffic, or have failed without an
+/// old one beside them.
+fn watch_early(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) -> Option<Fault> {
+    let has_exits = exits::left_to_judge(draft, service).iter().any(|task| !exits::is_dismissed(service, judgment, task));
+    let fails_to_start = has_exits || admission::has_unexplained_errors(draft, service);
+    let has_probation = has_traffic(service, judgment) && !probation::length(draft.view, service, judgment).is_zero();
+    if !fails_to_start && !has_probation && !probation::is_comparing(judgment) {
+        return None;
+    }
+    let fault = probation::watch(draft, service, judgment)?;
+    Some(Fault { kind: if fails_to_start { FaultKind::Start } else { fault.kind }, ..fault })
 }
 
 /// The first replicas have the traffic long before a slow update ends, and so do canaries that wait for a user.
@@ -176,16 +191,23 @@ fn recover(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) {
     }
     let is_resumed = service.update.as_ref().is_some_and(|update| update.state == UpdateState::Updating && update.fault.is_none());
     let was_interrupted = judgment.verdict.fault().is_some_and(|fault| fault.kind == FaultKind::Interruption);
-    match standing_of(draft, service, judgment) {
+    let shown = if was_interrupted { watch_early(draft, service, judgment) } else { None };
+    match shown.map_or_else(|| standing_of(draft, service, judgment), Standing::Failed) {
         Standing::Serving => {
-            judgment.stays = false;
+            reopen(draft, judgment);
             begin_probation(draft, service, judgment);
         }
-        Standing::Waiting if is_resumed && !was_interrupted => (judgment.verdict, judgment.stays) = (Verdict::Waiting, false),
+        Standing::Waiting if is_resumed && !was_interrupted => reopen(draft, judgment),
         // The version has had its chance after all.
         Standing::Failed(fault) if was_interrupted && fault.kind != FaultKind::Interruption => {
             (judgment.verdict, judgment.stays) = (Verdict::Failed(fault), false);
         }
         Standing::Waiting | Standing::Failed(_) => {}
     }
+}
+
+/// Gives a failed change a new chance. The exits that have failed it do not count a second time.
+fn reopen(draft: &Draft<'_>, judgment: &mut Judgment) {
+    (judgment.verdict, judgment.stays) = (Verdict::Waiting, false);
+    (judgment.dismissed, judgment.comparison) = (draft.view.index(), None);
 }

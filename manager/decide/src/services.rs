@@ -5,6 +5,7 @@ pub mod autoscale;
 pub(crate) mod blame;
 pub mod counts;
 pub(crate) mod enforce;
+pub(crate) mod exits;
 pub(crate) mod explain;
 pub(crate) mod host_ties;
 pub(crate) mod job;

@@ -60,6 +60,8 @@ impl Forwarder<'_> {
     pub(crate) async fn forward(mut self) -> Result<Response<ResponseBody>, ErrorResponse> {
         let (begun, book) = (Instant::now(), &self.entry.service.book);
         let (mut held, mut repeats, mut returns, mut now) = (None, 0, 0, begun);
+        // Such a connection may have been closed for being idle. It was not if a replica then refuses the next one.
+        let mut has_lost_idle_connection = false;
         loop {
             let diverted = self.tries.diverted.take().and_then(|container| container.begin());
             // A retry goes to a replica, and says nothing about the comparison.
@@ -71,7 +73,8 @@ impl Forwarder<'_> {
             self.tries.record(&open.0);
             let private = self.logins.pool(self.login_key(), &open.0, &self.head.parts.headers);
             // A login is valid only on its connection, so even a request that cannot be retried must use it.
-            let may_reuse = private.is_some() || (self.head.is_idempotent() && self.upload.is_replayable());
+            // In a comparison, a connection that was closed for being idle would look like a crash.
+            let may_reuse = private.is_some() || (self.head.is_idempotent() && self.upload.is_replayable() && self.tries.side.is_none());
             let pool = private.unwrap_or_else(|| open.0.pool(self.port, self.protocol()));
             let kept = if repeats + returns == 0 { pool.take(may_reuse, now) } else { None };
             let sent = self.send(&pool, kept).await;
@@ -82,12 +85,19 @@ impl Forwarder<'_> {
                     return Ok(ResponseBody::from_upstream(response, UpstreamExchange { open, pool, connection, answered: now }));
                 }
                 Err(AttemptError::Final(refusal)) => return Err(refusal),
-                Err(AttemptError::ConnectFailed) if now - begun < self.queue_timeout() => self.avoid(&open),
+                Err(AttemptError::ConnectFailed) if now - begun < self.queue_timeout() => {
+                    if std::mem::take(&mut has_lost_idle_connection) {
+                        book.record_break(self.entry, self.head, self.tries);
+                    }
+                    self.avoid(&open);
+                }
                 Err(AttemptError::NotProcessed) if returns < MAX_UNPROCESSED_RETRIES && self.upload.rewind() => returns += 1,
                 Err(AttemptError::ConnectionClosed { was_used })
                     if repeats < MAX_RETRIES && self.head.is_idempotent() && self.upload.rewind() && book.try_spend_retry() =>
                 {
+                    has_lost_idle_connection = was_used;
                     if !was_used {
+                        book.record_break(self.entry, self.head, self.tries);
                         self.avoid(&open);
                     }
                     repeats += 1;

@@ -193,6 +193,14 @@ impl ServiceStats {
         self.0.lock().counts.entry((replica.revision(), Arc::clone(&way.name))).or_default().retries += 1;
     }
 
+    /// Counts an attempt that a container has broken off, and that is repeated. The judge must know at once that this
+    /// request may have crashed the container, whatever becomes of the next attempt.
+    pub(crate) fn record_break(&self, entry: &RouteEntry, head: &RequestHead, tries: &Attempts) {
+        let mut pages = self.0.lock();
+        let side = tries.last_side(pages.newest);
+        pages.record_path(&Forwarded::of(entry, head), || Some(&head.host), side, 502, true);
+    }
+
     /// Returns the number of entries that the daemon has not collected.
     pub(crate) fn uncollected(&self) -> u64 {
         let pages = self.0.lock();
@@ -239,6 +247,17 @@ impl Attempts {
     fn revision(&self) -> u64 {
         self.last.as_ref().map_or(0, |replica| replica.revision())
     }
+
+    /// Returns what has got the last attempt. A request without one counts for the `newest` revision.
+    fn last_side(&self, newest: u64) -> Side {
+        self.side.unwrap_or(Side::Revision(self.last.as_ref().map_or(newest, |replica| replica.revision())))
+    }
+}
+
+impl Forwarded {
+    fn of(entry: &RouteEntry, head: &RequestHead) -> Self {
+        Self { method: head.parts.method.clone(), uri: head.parts.uri.clone(), way: Arc::clone(&entry.way) }
+    }
 }
 
 impl RequestRecorder {
@@ -256,15 +275,15 @@ impl RequestRecorder {
     /// Counts the request as load of its service. It must be called at most once.
     pub(crate) fn forward(&mut self, entry: &RouteEntry, head: &RequestHead) -> &mut Attempts {
         let (book, _, record, forwarded) = &mut *self.0;
-        let (method, uri) = (head.parts.method.clone(), head.parts.uri.clone());
+        let request = Forwarded::of(entry, head);
         let mut pages = book.0.lock();
         pages.load.begin(Instant::now());
         // A WebSocket would outlast the comparison.
         let diversion = pages.diversion.as_ref().filter(|_| !head.upgrades());
-        if let Some((side, container)) = diversion.and_then(|it| it.choose(PathKey::of(method.as_str(), uri.path()))) {
+        if let Some((side, container)) = diversion.and_then(|it| it.choose(PathKey::of(request.method.as_str(), request.uri.path()))) {
             (record.tries.side, record.tries.diverted) = (Some(side), Some(Arc::clone(container)));
         }
-        *forwarded = Some(Forwarded { method, uri, way: Arc::clone(&entry.way) });
+        *forwarded = Some(request);
         record.tries.is_forwarded = true;
         &mut record.tries
     }
@@ -326,20 +345,16 @@ impl StatsState {
             CLIENT_CLOSED_REQUEST => return,
             status => status,
         };
-        let revision = record.tries.last.as_ref().map_or(self.newest, |replica| replica.revision());
-        let response = Response {
-            method: request.method.as_str(),
-            path: request.uri.path(),
-            side: record.tries.side.unwrap_or(Side::Revision(revision)),
-            status,
-            is_broken: record.tries.is_broken,
-            at: START.elapsed(),
-        };
-        self.paths.record(response, || {
+        let side = record.tries.last_side(self.newest);
+        self.record_path(request, || words.split(' ').nth(1), side, status, record.tries.is_broken);
+    }
+
+    fn record_path<'h>(&mut self, request: &Forwarded, host: impl FnOnce() -> Option<&'h str>, side: Side, status: u16, is_broken: bool) {
+        let (method, path) = (request.method.as_str(), request.uri.path());
+        self.paths.record(Response { method, path, side, status, is_broken, at: START.elapsed() }, || {
             let route = &request.way.route;
             let target = request.uri.path_and_query().map(|it| it.as_str()).filter(|it| it.len() <= MAX_EXAMPLE_BYTES)?.to_owned();
-            let host = words.split(' ').nth(1)?.to_owned();
-            Some(ProbeRequest { port: route.port, protocol: route.protocol, scheme: route.scheme, host, target })
+            Some(ProbeRequest { port: route.port, protocol: route.protocol, scheme: route.scheme, host: host()?.to_owned(), target })
         });
     }
 

@@ -1,7 +1,5 @@
 //! The faults that are no version's doing.
 
-use std::time::Duration;
-
 use cluster_seeds::SeededRng;
 use cluster_types::Timestamp;
 
@@ -59,10 +57,7 @@ pub(crate) fn draw(chance: &mut SeededRng, scenario: &Scenario, hosts: usize, be
             4 => Fault::ExternalOutage,
             _ => Fault::Attack(attack(chance)),
         };
-        let mut from = begin.plus(if chance.percent(50) { chance.millis(0..=8_000) } else { chance.millis(0..=60_000) });
-        if needs_comparison(fault) {
-            from = from.plus(scenario.loading * 5 + Duration::from_secs(40));
-        }
+        let from = begin.plus(if chance.percent(50) { chance.millis(0..=8_000) } else { chance.millis(0..=60_000) });
         let length = if matches!(fault, Fault::Attack(_)) { chance.millis(500..=60_000) } else { chance.millis(1_000..=25_000) };
         episodes.extend(can_be_told_apart(fault, scenario).then_some(Episode { fault, from, until: from.plus(length) }));
     }
@@ -74,11 +69,6 @@ fn attack(chance: &mut SeededRng) -> Request<'static> {
         [("GET", "/boom", false), ("GET", "/cart", true), ("POST", "/pay", true), ("GET", "/kill", false), ("GET", "/slow", false)];
     let (method, path, is_malformed) = chance.pick(&requests).unwrap_or(requests[0]);
     Request { method, path, is_malformed }
-}
-
-/// Returns whether only a comparison tells a fault from a defect. None runs while a rollout counts the exits of its tasks.
-fn needs_comparison(fault: Fault) -> bool {
-    matches!(fault, Fault::ExternalOutage | Fault::Attack(Request { path: "/kill", .. }))
 }
 
 /// An outage that the cluster cannot see looks like a defect if no comparison is possible, or if it breaks only the

@@ -36,6 +36,8 @@ struct Open {
     since: Timestamp,
     /// The container that has it, or `None` while it waits for one.
     at: Option<(TaskId, Side)>,
+    /// How many containers have broken it off.
+    breaks: usize,
 }
 
 #[derive(Debug, Default)]
@@ -66,7 +68,7 @@ impl Router {
     }
 
     pub(crate) fn accept(&mut self, request: Request<'static>, now: Timestamp) {
-        self.open.push(Open { request, since: now, at: None });
+        self.open.push(Open { request, since: now, at: None, breaks: 0 });
     }
 
     /// Lets each open request make progress.
@@ -82,23 +84,27 @@ impl Router {
     }
 
     /// Returns the status of a request and whether its connection broke, or `None` if it must wait.
-    fn forward(&self, open: &mut Open, view: &View, hosts: &mut Hosts, chance: &mut SeededRng, now: Timestamp) -> Option<(u16, bool)> {
+    fn forward(&mut self, open: &mut Open, view: &View, hosts: &mut Hosts, chance: &mut SeededRng, now: Timestamp) -> Option<(u16, bool)> {
         let mut diverted = open.at.or_else(|| self.divert(open.request, view, chance, now));
-        let (mut replicas, mut crashes) = (self.endpoints.clone(), 0);
+        let mut replicas = self.endpoints.clone();
         loop {
             let replica = || {
                 let (address, revision) = (!replicas.is_empty()).then(|| replicas.swap_remove(chance.index(replicas.len())))?;
                 Some((task_at(view, address).unwrap_or(TaskId::from_bits(0)), Side::Revision(revision)))
             };
             let Some((task, side)) = diverted.take().or_else(replica) else {
-                return if crashes > 0 { Some((502, true)) } else { open.at.take().and(None) };
+                open.at = None;
+                return None;
             };
             open.at = Some((task, side));
             match hosts.request(task, open.request, now) {
                 Reaction::Status(status) => return Some((status, false)),
                 Reaction::Hang => return None,
                 Reaction::Refuse => {}
-                Reaction::Crash if open.request.method == "GET" && crashes + 1 < MAX_ATTEMPTS => crashes += 1,
+                Reaction::Crash if open.request.method == "GET" && open.breaks + 1 < MAX_ATTEMPTS => {
+                    open.breaks += 1;
+                    self.record(*open, 502, true, now);
+                }
                 Reaction::Crash => return Some((502, true)),
             }
         }
@@ -111,7 +117,12 @@ impl Router {
         Some((task_at(view, address)?, side))
     }
 
-    fn count(&mut self, Open { request, at, .. }: Open, status: u16, is_broken: bool, now: Timestamp) {
+    fn count(&mut self, open: Open, status: u16, is_broken: bool, now: Timestamp) {
+        self.record(open, status, is_broken, now);
+        self.failures.extend((status != 200 && ORDINARY.contains(&open.request)).then_some(now));
+    }
+
+    fn record(&mut self, Open { request, at, .. }: Open, status: u16, is_broken: bool, now: Timestamp) {
         let (Request { method, path, .. }, side) = (request, at.map_or(Side::Revision(self.newest), |(_, side)| side));
         let example = || {
             Some(ProbeRequest {
@@ -123,7 +134,6 @@ impl Router {
             })
         };
         self.book.record(Response { method, path, side, status, is_broken, at: Duration::from_millis(now.0) }, example);
-        self.failures.extend((status != 200 && ORDINARY.contains(&request)).then_some(now));
     }
 
     /// Answers a query of the leader.

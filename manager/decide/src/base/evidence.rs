@@ -10,8 +10,9 @@ use cluster_types::route::ResponseStats;
 use cluster_types::verdict::Verdict;
 use cluster_types::{NodeId, ServiceId, TaskId, Timestamp, Version};
 
-/// The most replies that are kept about one topic.
+/// The most replies that are kept about one topic, and about the admission of one task.
 const MAX_REPLIES: usize = 32;
+const MAX_ADMISSION_REPLIES: usize = 6;
 
 /// How long a series of replies is kept after its last one.
 const MAX_AGE: std::time::Duration = std::time::Duration::from_secs(60);
@@ -122,7 +123,7 @@ impl Evidence {
     pub fn record(&mut self, topic: (ServiceId, Topic), (asked, received): (Timestamp, Timestamp), reply: Reply) {
         let replies = Arc::make_mut(self.replies.entry(topic).or_default());
         let number = replies.last().map_or(1, |last| last.number + 1);
-        let kept = if matches!(topic.1, Topic::Admission(_)) { 0 } else { MAX_REPLIES - 1 };
+        let kept = if matches!(topic.1, Topic::Admission(_)) { MAX_ADMISSION_REPLIES - 1 } else { MAX_REPLIES - 1 };
         replies.drain(..replies.len().saturating_sub(kept));
         replies.push(Observation { number, asked, received, reply });
     }

@@ -13,11 +13,12 @@ use cluster_types::verdict::{Comparison, ComparisonState, DEFAULT_PROBATION, Fal
 use cluster_types::{Service, ServiceSpec, Task, TaskState, Timestamp, bug};
 
 use super::copies::{self, Role};
-use super::signs::{Signs, describe, expected, has_broken_request, is_breakdown, is_crash, life_of, stopped_for_good};
+use super::signs::{Signs, describe, expected, has_broken_request, is_breakdown, stopped_for_good};
 use super::statistics::{Tally, is_clearly_worse};
 use crate::base::draft::Draft;
 use crate::base::evidence::{Observation, Party, Topic};
 use crate::services::blame::{self, Blame};
+use crate::services::exits::{is_crash, life_of};
 use crate::services::{admission, explain};
 
 /// The shortest comparison. It also lasts for as long as the replicas took to fail, and half as long again.
@@ -29,6 +30,9 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 /// How long the earlier version must outlive a crash, and the longest life that it must show before that counts.
 const SURVIVAL: Duration = Duration::from_secs(2);
 const MAX_REQUIRED_LIFE: Duration = Duration::from_secs(15);
+
+/// How long after a crash the routers still report a request that has caused it.
+const REQUEST_MEMORY: Duration = Duration::from_secs(24);
 
 /// The number of paths that are replayed, and the time between the first rounds and between later ones.
 const MAX_REPLAYED_PATHS: usize = 3;
@@ -316,12 +320,12 @@ impl Trial<'_, '_> {
     /// Returns a crash that the earlier version has not shared, and that no request can have provoked.
     fn crash(&self, draft: &mut Draft<'_>) -> Option<(String, String)> {
         let (view, earlier) = (draft.view, self.containers.earlier);
-        let is_unprovoked = |crash: &&Arc<Task>| has_broken_request(self.signs, self.service, crash, |_| true) == Some(false);
-        let of_replicas = self.signs.crashes.iter().copied().filter(is_unprovoked);
+        let is_unprovoked = |crash: &&Arc<Task>| has_broken_request(self.signs, crash, |_| true) == Some(false);
+        let is_remembered = |crash: &&Arc<Task>| crash.life.ended.is_some_and(|ended| draft.now.since(ended) < REQUEST_MEMORY);
+        let of_replicas = self.signs.crashes.iter().copied().filter(is_remembered).filter(is_unprovoked);
         // Until the routers have reported, a live request may have crashed the fresh container.
         let is_spared = |crash: &&Arc<Task>| {
-            has_broken_request(self.signs, self.service, crash, |_| false).is_some()
-                && self.signs.paths.iter().all(|it| it.current.failed == 0)
+            has_broken_request(self.signs, crash, |_| false).is_some() && self.signs.paths.iter().all(|it| it.current.failed == 0)
         };
         let of_copy =
             view.tasks_of_service(self.containers.copy.id).filter(|task| is_crash(self.service, self.judgment, task)).filter(is_spared);

@@ -16,6 +16,9 @@ use crate::services::admission;
 /// How long the answer that no file has changed stays true.
 const ANSWER_LIFE: std::time::Duration = std::time::Duration::from_secs(1);
 
+/// How long a return waits for the node that has the data.
+const REBOOT_TIME: std::time::Duration = std::time::Duration::from_secs(120);
+
 /// Whether a service may get an earlier image again.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum Permission {
@@ -98,9 +101,10 @@ pub(super) fn may_return(draft: &mut Draft<'_>, service: &Service, earlier: &Ser
     let replaced = record.cloned().or_else(|| writer_of(view, task)).and_then(|writer| writer.replaced);
     // Each replica of a service that shares no data has its own, and only one node is asked.
     let has_one_writer = service.spec.mode.tasks().is_some_and(|tasks| tasks <= 1) || is_first_replica(view, service, task);
-    match replaced.filter(|(replaced, _)| replaced == image && has_one_writer && is_reachable(task)) {
-        Some((_, since)) => ask(draft, service, (task, spec, node), since),
-        None => Permission::Refused,
+    match replaced.filter(|(replaced, _)| replaced == image && has_one_writer) {
+        Some((_, since)) if is_reachable(task) => ask(draft, service, (task, spec, node), since),
+        Some(_) if draft.node(node).is_some_and(|node| draft.now.since(node.status.since) < REBOOT_TIME) => Permission::Pending,
+        Some(_) | None => Permission::Refused,
     }
 }
 

@@ -165,7 +165,7 @@ pub(super) fn note_success(draft: &Draft<'_>, service: &Service, judgment: &mut 
     let answers = running.filter_map(|task| admission::replies(draft, service, Topic::Admission(task.id))?.last()?.answer());
     // A version that is not probed may have stopped speaking HTTP.
     let known = judgment.baseline.filter(|_| admission::request(&service.spec).is_some());
-    judgment.baseline = answers.max_by_key(|answer| answer.quality()).or(known);
+    judgment.baseline = answers.filter(|answer| is_credible(known, *answer)).max_by_key(|answer| answer.quality()).or(known);
     let is_same =
         |fallback: &mut Fallback| draft.view.spec(service.id, fallback.version).is_some_and(|it| it.template() == service.spec.template());
     while let Some(fallback) = judgment.fallbacks.pop_if(is_same) {

@@ -3,23 +3,21 @@
 //! Where two versions can run at once, a [comparison](super::comparison) decides. Otherwise the version is judged
 //! alone, on failures that the judge can produce itself and that did not occur before, so that no client can cause them.
 
-use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::evidence::{Answer, PathReport};
 use cluster_types::privileges::DASHBOARD_STACK;
-use cluster_types::verdict::{ComparisonState, DEFAULT_PROBATION, Fault, FaultKind, Judgment, Verdict};
-use cluster_types::{Lifecycle, Service, ServiceSpec, Task, Timestamp, UpdateOrder, bug, stack_of};
+use cluster_types::verdict::{ComparisonState, DEFAULT_PROBATION, Fault, FaultKind, Judgment};
+use cluster_types::{Lifecycle, Service, Task, Timestamp, bug, stack_of};
 
 use super::comparison;
 use super::signs::{Signs, describe, has_broken_request, is_breakdown, stopped_for_good};
 use crate::base::draft::Draft;
 use crate::base::evidence::{Observation, Party, Topic};
-use crate::queries::sharing::{allows_older_image, data_mounts};
 use crate::queries::{lifecycle, releases};
 use crate::services::blame::{self, Blame};
-use crate::services::{admission, explain, side_by_side};
+use crate::services::{admission, exits, explain, side_by_side};
 
 /// The pause between two comparisons.
 const COMPARISON_PAUSE: Duration = Duration::from_secs(15);
@@ -53,8 +51,7 @@ pub(super) fn length(view: &View, service: &Service, judgment: &Judgment) -> Dur
 
 /// Returns whether the earlier version is running beside the one that is judged.
 pub(super) fn is_comparing(judgment: &Judgment) -> bool {
-    let is_watched = matches!(judgment.verdict, Verdict::Waiting | Verdict::Observing { .. });
-    is_watched && judgment.comparison.is_some_and(|comparison| comparison.state == ComparisonState::Running)
+    exits::is_open(judgment) && judgment.comparison.is_some_and(|comparison| comparison.state == ComparisonState::Running)
 }
 
 /// Returns the fault of a version that has traffic, once it is shown to have one.
@@ -71,7 +68,7 @@ pub(super) fn watch(draft: &mut Draft<'_>, service: &Service, judgment: &mut Jud
         return Some(explain::exit_fault(draft, service, task, FaultKind::Probation));
     }
     let is_impossible = judgment.comparison.is_some_and(|it| it.state == ComparisonState::Impossible);
-    let Some(earlier) = comparable(draft, service, judgment).filter(|_| !is_impossible) else {
+    let Some(earlier) = side_by_side::comparable(draft, service, judgment).filter(|_| !is_impossible) else {
         return judge_alone(draft, service, judgment, &signs);
     };
     // The earlier version could not start during an outage.
@@ -83,23 +80,10 @@ pub(super) fn watch(draft: &mut Draft<'_>, service: &Service, judgment: &mut Jud
     None
 }
 
-/// Returns the earlier spec if a container of it may run beside the replicas.
-fn comparable<'v>(draft: &Draft<'v>, service: &Service, judgment: &Judgment) -> Option<&'v Arc<ServiceSpec>> {
-    let (view, spec) = (draft.view, &service.spec);
-    let earlier = view.spec(service.id, judgment.fallbacks.last()?.version)?;
-    let is_data_safe = data_mounts(earlier).next().is_none() || allows_older_image(view, spec);
-    let can_overlap = |spec: &ServiceSpec| side_by_side::conflict(draft, spec).is_none() && spec.task.parent().is_none();
-    let is_allowed = spec.update.order == UpdateOrder::StartFirst && !spec.mode.is_job() && spec.task.generic.is_empty();
-    // The earlier spec may have had another number of replicas, or no policy.
-    let earlier_now =
-        ServiceSpec { mode: spec.mode, settings: spec.settings.clone(), labels: spec.labels.clone(), ..ServiceSpec::clone(earlier) };
-    (is_allowed && is_data_safe && can_overlap(spec) && can_overlap(&earlier_now)).then_some(earlier)
-}
-
 fn judge_alone(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment, signs: &Signs<'_>) -> Option<Fault> {
     draft.judge_at(draft.now.plus(REPLAY_INTERVAL), service.id);
     // A request that the earlier version never answered may crash that one too.
-    let is_provoked = |crash: &Task| has_broken_request(signs, service, crash, |path| path.before.succeeded == 0);
+    let is_provoked = |crash: &Task| has_broken_request(signs, crash, |path| path.before.succeeded == 0);
     if signs.crashes.last().is_some_and(|crash| is_provoked(crash) == Some(true)) {
         // The routers forget that request soon.
         judgment.dismissed = draft.view.index();
@@ -107,9 +91,11 @@ fn judge_alone(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment
         return Some(explain::exit_fault(draft, service, crash, FaultKind::Probation));
     }
     let replica = signs.unhealthy.or(signs.replicas.first().copied())?;
-    let (reason, output) = match failing_probes(draft, service, signs) {
+    let failed_probes = failing_probes(draft, service, signs);
+    // The replica has answered a probe since any outage, but it may not have renewed the connections that other requests use.
+    let may_be_disconnected = failed_probes.is_none() && blame::outage_during(draft, service, replica).is_some();
+    let (reason, output) = match failed_probes {
         Some(failure) => failure,
-        None if blame::outage_during(draft, service, replica).is_some() => return None,
         None if signs.unhealthy.is_some() => {
             let output = replica.status.health.as_ref().map(|health| health.output.clone()).unwrap_or_default();
             (explain::stuck(draft, service, replica, "unhealthy"), output)
@@ -117,7 +103,15 @@ fn judge_alone(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment
         None => failing_path(draft, service, judgment, signs, replica)?,
     };
     let since = first_sign(draft, signs, replica);
-    (blame::of_failure(draft, service, replica, since) == Blame::Version).then_some(Fault { kind: FaultKind::Probation, reason, output })
+    if blame::of_failure(draft, service, replica, since) != Blame::Version {
+        return None;
+    }
+    if may_be_disconnected {
+        // Only a new one can show whether the version works.
+        draft.stop(replica);
+        return None;
+    }
+    Some(Fault { kind: FaultKind::Probation, reason, output })
 }
 
 fn first_sign(draft: &Draft<'_>, signs: &Signs<'_>, replica: &Task) -> Timestamp {
@@ -160,7 +154,8 @@ fn failing_path(
     };
     let replies = admission::replies(draft, service, topic)?;
     let has_failed = |reply: &&Observation| reply.answer().is_some_and(|answer| is_breakdown(answer, signs, draft.now));
-    let is_recent = |reply: &&Observation| draft.now.since(reply.received) < 4 * cluster_types::evidence::PROBE_TIMEOUT;
+    let since = draft.now.minus(4 * cluster_types::evidence::PROBE_TIMEOUT).max(replica.life.ran?.or_long_ago(draft.now));
+    let is_recent = |reply: &&Observation| reply.asked >= since;
     if let Some(last) =
         replies.last().filter(|_| replies.iter().rev().take_while(has_failed).filter(is_recent).count() >= MAX_FAILED_PROBES)
     {

@@ -13,13 +13,11 @@ use crate::base::plan::WATCH_PERIOD;
 use crate::networking::canary_share::first_revision;
 use crate::services::admission::{self, Admission, START_TIMEOUT};
 use crate::services::blame::{self, Blame};
+use crate::services::exits::is_crash;
 
 /// The time between two probes of a quiet site, and between two after one has failed.
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
 const SUSPICIOUS_WATCH_INTERVAL: Duration = Duration::from_secs(1);
-
-/// A worker that exits with 0 after this long has done so on purpose, for example to free its memory.
-const PURPOSEFUL_LIFE: Duration = Duration::from_secs(10);
 
 /// The number of failures in a row, and the share of all requests for a path, from which that path is suspect.
 const SUSPECT_STREAK: u64 = 3;
@@ -35,11 +33,14 @@ pub(super) struct Signs<'v> {
     pub(super) crashes: Vec<&'v Arc<Task>>,
     /// A replica whose health check fails.
     pub(super) unhealthy: Option<&'v Arc<Task>>,
+    /// Whether replicas get no traffic, because they have only answered with errors.
+    is_refused: bool,
     /// The latest probes, as long as they have all failed.
     pub(super) failed_probes: Vec<Observation>,
     /// The paths whose requests fail more often than before.
     pub(super) paths: Vec<PathReport>,
-    /// The latest reports of the routers.
+    /// Whether routers report on the requests, and their latest reports.
+    has_routers: bool,
     pub(super) traffic: Option<Arc<Traffic>>,
     /// The running replicas of the version that have worked, and whose hosts do. The oldest is first.
     pub(super) replicas: Vec<&'v Arc<Task>>,
@@ -71,6 +72,7 @@ impl<'v> Signs<'v> {
         signs.crashes.sort_by_key(|task| (task.life.ended_at, task.id));
         signs.replicas.sort_by_key(|task| (task.life.ran, task.id));
         signs.unhealthy = signs.replicas.iter().copied().find(|task| task.status.is_unhealthy());
+        signs.is_refused = admission::has_unexplained_errors(draft, service);
         if draft.measurements.evidence.is_some() && !service.spec.mode.is_job() {
             // Any version fails requests during an outage.
             let since = blame::latest_outage(draft, service).map_or(since, |outage| outage.ended.max(since));
@@ -81,7 +83,7 @@ impl<'v> Signs<'v> {
     }
 
     pub(super) fn are_absent(&self) -> bool {
-        self.crashes.is_empty() && self.unhealthy.is_none() && self.failed_probes.is_empty() && self.paths.is_empty()
+        self.crashes.is_empty() && self.unhealthy.is_none() && !self.is_refused && self.failed_probes.is_empty() && self.paths.is_empty()
     }
 
     /// Returns whether the version has answered any request lately, which one that hangs has not.
@@ -118,7 +120,7 @@ impl<'v> Signs<'v> {
         since: Timestamp,
         diversion: Option<Diversion>,
     ) {
-        self.traffic = watch_traffic(draft, service, judgment, diversion);
+        (self.has_routers, self.traffic) = (!service.spec.routes.is_empty(), watch_traffic(draft, service, judgment, diversion));
         let Some(traffic) = self.traffic.as_ref().filter(|_| !bug!(FailingPathIgnored)) else { return };
         let is_recent = |path: &&PathReport| traffic.at.minus(path.failed_ago) >= since;
         self.paths = traffic.paths.iter().filter(is_recent).filter(|path| fails_more_often(path)).cloned().collect();
@@ -152,21 +154,6 @@ pub(super) fn fails_more_often(path: &PathReport) -> bool {
     let (now, before) = (path.now.failure_share(), path.before.failure_share());
     let could_work = path.before.succeeded > 0 || path.before.failed == 0;
     path.streak >= SUSPECT_STREAK && could_work || now >= SUSPECT_SHARE && now > 2.0 * before
-}
-
-/// Returns how long a task ran before it ended.
-pub(super) fn life_of(task: &Task) -> Duration {
-    task.life.ended.zip(task.life.ran).map_or(Duration::ZERO, |(ended, ran)| ended.since(ran))
-}
-
-/// Returns whether a task has ended in a way that neither its lifecycle nor the earlier version makes normal.
-pub(super) fn is_crash(service: &Service, judgment: &Judgment, task: &Task) -> bool {
-    let spec = &service.spec;
-    let is_exposed = !spec.ports.is_empty() || !spec.routes.is_empty();
-    let is_finished = spec.may_complete() || spec.mode.is_job() || !is_exposed && life_of(task) >= PURPOSEFUL_LIFE;
-    let is_usual = judgment.usual_life.is_some_and(|usual| life_of(task) >= usual / 2);
-    // The version has started elsewhere, so a failure to start is that of the host.
-    task.life.ended.is_some() && task.has_started() && !is_usual && !(task.status.state == TaskState::Complete && is_finished)
 }
 
 /// A task that has started since the update may still be loading, and one that has lost a dependency may never
@@ -212,9 +199,12 @@ pub(super) fn stopped_for_good<'v>(signs: &Signs<'v>) -> Option<&'v Arc<Task>> {
 
 /// Returns whether a request that may have caused a crash has been broken off, or `None` until the routers have
 /// reported. `counts` selects the paths whose requests could have.
-pub(super) fn has_broken_request(signs: &Signs<'_>, service: &Service, crash: &Task, counts: impl Fn(&PathReport) -> bool) -> Option<bool> {
+pub(super) fn has_broken_request(signs: &Signs<'_>, crash: &Task, counts: impl Fn(&PathReport) -> bool) -> Option<bool> {
     let ended = crash.life.ended.unwrap_or_default();
-    let Some(traffic) = signs.traffic.as_ref().filter(|_| !service.spec.routes.is_empty()) else { return Some(false) };
+    if !signs.has_routers {
+        return Some(false);
+    }
+    let traffic = signs.traffic.as_ref()?;
     let is_near = |path: &PathReport| path.broken_ago.is_some_and(|ago| traffic.at.minus(ago).plus(5 * REPORT_LAG) >= ended);
     (traffic.at >= ended.plus(REPORT_LAG)).then(|| traffic.paths.iter().any(|path| is_near(path) && counts(path)))
 }

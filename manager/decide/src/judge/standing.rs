@@ -15,8 +15,8 @@ use crate::planning::rollout_report;
 use crate::queries::lifecycle;
 use crate::services::admission::{self, START_TIMEOUT};
 use crate::services::blame::{self, Blame};
-use crate::services::explain;
 use crate::services::rollout::failures::SCHEDULING_TIMEOUT;
+use crate::services::{exits, explain};
 
 /// How long a job that may never exit must run before nothing waits for it any more.
 const BACKGROUND_PERIOD: Duration = Duration::from_secs(10);
@@ -54,7 +54,11 @@ pub(super) fn of_judgment(draft: &mut Draft<'_>, service: &Service, judgment: &J
         reconciled: true,
         ..RolloutScope::default()
     };
-    Check { service, judgment: Some(judgment), began: judgment.began.or_long_ago(draft.now) }.run(draft, scope).1
+    let check = Check { service, judgment: Some(judgment), began: judgment.began.or_long_ago(draft.now) };
+    match check.run(draft, scope).1 {
+        Standing::Waiting => check.of_dismissed_exits(draft, judgment),
+        standing => standing,
+    }
 }
 
 /// Returns the standing of a change that has no verdict, such as scaling. It began at a time.
@@ -76,6 +80,7 @@ impl Check<'_> {
         let blames = Vec::from_iter(failures.iter().map(|task| blame::of_exit(draft, service, task)));
         let excused = failures.iter().zip(&blames).filter(|(_, blame)| **blame != Blame::Version);
         scope.ended.extend(excused.map(|(task, _)| task.id));
+        scope.ended.extend(self.judgment.iter().flat_map(|_| exits::left_to_judge(draft, service)).map(|task| task.id));
         let (report, tasks) = rollout_report::of(view, service, &scope);
         let wanted = Vec::from_iter(tasks.into_iter().filter(|task| task.should_run()));
         let last = failures.last().map(|task| task.as_ref()).zip(blames.last());
@@ -95,6 +100,17 @@ impl Check<'_> {
             RolloutOutcome::InProgress => self.of_starting(draft, &wanted, last),
         };
         (report, standing)
+    }
+
+    /// Tells the user after some time that tasks keep exiting as those of any version would.
+    fn of_dismissed_exits(&self, draft: &mut Draft<'_>, judgment: &Judgment) -> Standing {
+        let dismissed = exits::left_to_judge(draft, self.service).into_iter().filter(|it| exits::is_dismissed(self.service, judgment, it));
+        let deadline = self.began.plus(admission::start_timeout(self.service));
+        let Some(task) = dismissed.filter(|task| task.life.ended >= Some(deadline)).max_by_key(|task| task.life.ended_at) else {
+            return Standing::Waiting;
+        };
+        let fault = explain::exit_fault(draft, self.service, task, FaultKind::Interruption);
+        Standing::Failed(Fault { reason: shortened(&format!("{}, as the previous version would", fault.reason)), ..fault })
     }
 
     fn of_failed_run(&self, draft: &Draft<'_>, report: &RolloutReport, last: Option<(&Task, &Blame)>) -> Standing {
@@ -214,11 +230,13 @@ impl Check<'_> {
         Standing::Waiting
     }
 
-    /// An update has admitted and observed its tasks already, but those of a new service have only just started.
+    /// An update has admitted and observed its tasks already, but those of a new service have only just started, and so
+    /// have those that replace its exited ones.
     fn observe(&self, draft: &mut Draft<'_>, wanted: &[Arc<Task>], scope: &RolloutScope) -> Standing {
         let has_way_back = self.judgment.is_some_and(|judgment| probation::has_way_back(draft.view, self.service, judgment));
         let is_updated = scope.update(self.service).is_some();
-        if is_updated && has_way_back {
+        let has_exits = self.judgment.is_some() && !exits::left_to_judge(draft, self.service).is_empty();
+        if is_updated && has_way_back && !has_exits {
             return Standing::Serving;
         }
         let running = Vec::from_iter(wanted.iter().filter(|task| task.status.is_serving() && self.is_current(draft, task)));
@@ -229,7 +247,8 @@ impl Check<'_> {
         };
         let end = running.iter().filter_map(|task| Some(task.life.ran?.or_long_ago(draft.now).plus(period(task)))).max();
         let is_observed = end.is_none_or(|end| self.has_passed(draft, end));
-        let must_answer = !is_updated && self.judgment.is_some_and(|judgment| has_way_back || judgment.release.is_some());
+        let is_unproven = !is_updated && self.judgment.is_some_and(|judgment| has_way_back || judgment.release.is_some());
+        let must_answer = is_unproven || has_exits;
         let Some(first) = running.iter().min_by_key(|task| (task.life.ran, task.id)).filter(|_| must_answer) else {
             return if is_observed { Standing::Serving } else { Standing::Waiting };
         };

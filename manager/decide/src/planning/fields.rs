@@ -31,7 +31,15 @@ pub fn changes(old: Option<&ServiceSpec>, new: &ServiceSpec) -> Vec<FieldChange>
     if old.is_none() {
         changes.iter_mut().for_each(|change| change.before = None);
     }
+    if !changes.iter().all(is_bookkeeping) {
+        changes.retain(|change| !is_bookkeeping(change));
+    }
     changes
+}
+
+/// Returns whether a change only records that the file sets another field, which has a change of its own as a rule.
+fn is_bookkeeping(change: &FieldChange) -> bool {
+    matches!(change.field.as_str(), "settings.release.has_own_order" | "settings.release.has_own_parallelism")
 }
 
 /// Converts the top-level fields in which a spec differs from `other`. Every manager compares the

@@ -9,10 +9,10 @@ use std::time::Duration;
 use cluster_state::View;
 use cluster_types::evidence::{Answer, ProbeRequest, Quality, Question, Reply};
 use cluster_types::route::{AppProtocol, Middleware};
-use cluster_types::verdict::ProbePath;
+use cluster_types::verdict::{ProbePath, Verdict};
 use cluster_types::{NetworkMode, Protocol, Route, Scheme, Service, ServiceSpec, Task, Timestamp, bug};
 
-use super::blame;
+use super::{blame, side_by_side};
 use crate::base::draft::Draft;
 use crate::base::evidence::{Inquiry, Observation, Topic};
 use crate::storage::writers::{is_built, is_deployed_database, is_engine_data};
@@ -22,6 +22,12 @@ pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How long it may take if it says that it is broken, through its health check or an error page.
 const ERROR_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// How long an update waits for the answer of an old task before it stops that task.
+const BASELINE_WAIT: Duration = Duration::from_secs(2);
+
+/// How many errors in a row show that they are steady.
+const STEADY_ANSWERS: usize = 5;
 
 /// The shortest and the longest time between two probes. Between them, it is a tenth of the container's age.
 const PROBE_INTERVALS: (Duration, Duration) = (Duration::from_millis(50), Duration::from_secs(1));
@@ -138,6 +144,20 @@ pub(crate) fn required(service: &Service) -> Quality {
     }
 }
 
+/// Returns whether the old tasks must not stop yet, because it is unknown whether they have come to answer well.
+pub(crate) fn awaits_baseline(draft: &mut Draft<'_>, service: &Service) -> bool {
+    let is_probed = !service.spec.routes.is_empty() && request(&service.spec).is_some();
+    let Some(judgment) = service.judgment.as_ref().filter(|it| is_probed && it.verdict == Verdict::Waiting) else { return false };
+    let began = judgment.began.or_long_ago(draft.now);
+    let deadline = began.max(draft.measurements.since).plus(BASELINE_WAIT);
+    let is_unknown = replies(draft, service, Topic::Baseline).is_some_and(|replies| replies.last().is_none_or(|last| last.asked < began));
+    let awaits = is_unknown && required(service) < Quality::Good && deadline > draft.now;
+    if awaits {
+        draft.wake(deadline, service.id);
+    }
+    awaits
+}
+
 /// Returns whether a running task of a service or of its comparison has answered well enough since a time. It is
 /// probed until it has.
 pub(crate) fn of(draft: &mut Draft<'_>, service: &Service, task: &Task, request: Option<&ProbeRequest>, since: Timestamp) -> Admission {
@@ -148,8 +168,7 @@ pub(crate) fn of(draft: &mut Draft<'_>, service: &Service, task: &Task, request:
         probe(draft, service, topic, task, request);
         return Admission::Pending;
     };
-    let is_accepted = |answer: &Answer| answer.quality() >= required || is_shared_error(draft, service, *answer) || bug!(AnswerIgnored);
-    let refused = last.answer().filter(|answer| !is_accepted(answer));
+    let refused = last.answer().filter(|answer| answer.quality() < required && !bug!(AnswerIgnored));
     if refused.is_none() && last.reply != Reply::Excused {
         return Admission::Passed(last.answer());
     }
@@ -158,17 +177,46 @@ pub(crate) fn of(draft: &mut Draft<'_>, service: &Service, task: &Task, request:
         next if next > draft.now => draft.wake(next, service.id),
         _ => probe(draft, service, topic, task, request),
     }
-    refused.map_or(Admission::Pending, |answer| Admission::Refused { answer, output: last.output().to_owned() })
+    match refused {
+        Some(answer) if is_shared_error(draft, service, last) => Admission::Passed(Some(answer)),
+        Some(answer) => Admission::Refused { answer, output: last.output().to_owned() },
+        None => Admission::Pending,
+    }
 }
 
-/// Returns whether the version that is being replaced gives a server error too, for no reason that the cluster can see.
-/// Neither a fix nor an outage of an external service must then keep the release from its probation.
-fn is_shared_error(draft: &Draft<'_>, service: &Service, answer: Answer) -> bool {
+/// Returns whether the version that is being replaced has given a server error at about the same time as the new one, for
+/// no reason that the cluster can see. Neither a fix nor an outage of an external service must then keep the release from
+/// its probation.
+fn is_shared_error(draft: &Draft<'_>, service: &Service, reply: &Observation) -> bool {
     let Some(judgment) = service.judgment.as_ref().filter(|judgment| !judgment.verdict.serves()) else { return false };
     let began = judgment.began.or_long_ago(draft.now);
-    let earlier = replies(draft, service, Topic::Baseline).and_then(|replies| replies.last().filter(|it| it.asked >= began)?.answer());
-    let has_failed_too = earlier.is_some_and(|earlier| earlier.quality() == Quality::ServerError);
-    answer.quality() == Quality::ServerError && has_failed_too && blame::latest_outage(draft, service).is_none_or(|it| it.ended <= began)
+    let is_error = |reply: &Observation| reply.answer().is_some_and(|answer| answer.quality() == Quality::ServerError);
+    let earlier = replies(draft, service, Topic::Baseline).unwrap_or_default();
+    // The earlier version is asked only now and then, so its last answer before the reply still stands.
+    let first = earlier.iter().rposition(|it| it.asked <= reply.asked).unwrap_or(0);
+    let has_failed_too = earlier.iter().skip(first).any(|it| it.asked >= began && is_error(it));
+    is_error(reply) && has_failed_too && blame::latest_outage(draft, service).is_none_or(|it| it.ended <= began)
+}
+
+/// Returns whether a task has answered with errors for so long that the earlier version has been asked meanwhile.
+fn has_steady_errors(draft: &Draft<'_>, service: &Service, task: &Task) -> bool {
+    let replies = replies(draft, service, Topic::Admission(task.id)).unwrap_or_default();
+    let is_error = |answer: Answer| answer.quality() < required(service) && !answer.may_be_starting();
+    replies.iter().rev().take_while(|reply| reply.answer().is_some_and(is_error)).count() >= STEADY_ANSWERS
+}
+
+/// Returns whether no old task is left to show how the earlier version answers now, although a comparison could.
+fn needs_witness(draft: &Draft<'_>, service: &Service) -> bool {
+    let Some(judgment) = service.current_judgment().filter(|judgment| judgment.verdict == Verdict::Waiting) else { return false };
+    let is_old = |task: &Task| draft.spec_of(task).is_some_and(|spec| spec.template() != service.spec.template());
+    let has_witness = draft.view.tasks_of_service(service.id).any(|task| task.should_run() && task.status.is_serving() && is_old(task));
+    !has_witness && side_by_side::comparable(draft, service, judgment).is_some()
+}
+
+/// Returns whether new tasks answer with errors that only a comparison can attribute to their version.
+pub(crate) fn has_unexplained_errors(draft: &Draft<'_>, service: &Service) -> bool {
+    let mut running = draft.view.tasks_of_service(service.id).filter(|task| task.should_run() && task.status.is_serving());
+    running.any(|task| has_steady_errors(draft, service, task)) && needs_witness(draft, service)
 }
 
 /// Returns why a running task has failed to become ready in time, with the output that shows it. `admission` is the
@@ -184,7 +232,8 @@ pub(crate) fn overdue(draft: &mut Draft<'_>, service: &Service, task: &Task, adm
         _ if task.status.is_unhealthy() => (ERROR_TIMEOUT, "unhealthy".to_owned(), check_output()),
         _ if !task.status.is_serving() => (start_timeout(service), "not ready".to_owned(), check_output()),
         Some(Admission::Refused { answer, output }) => {
-            let timeout = if answer.may_be_starting() { start_timeout(service) } else { ERROR_TIMEOUT };
+            let is_error = has_steady_errors(draft, service, task) && !(task.service == service.id && needs_witness(draft, service));
+            let timeout = if is_error { ERROR_TIMEOUT } else { start_timeout(service) };
             (timeout, describe_refusal(service, *answer), output.clone())
         }
         Some(Admission::Passed(_) | Admission::Pending) | None => return None,
@@ -221,8 +270,10 @@ pub(crate) fn start_timeout(service: &Service) -> Duration {
 fn describe_refusal(service: &Service, answer: Answer) -> String {
     let request = request(&service.spec);
     let path = request.as_ref().map_or("/", ProbeRequest::path);
+    let may_be_intended = answer.quality() == Quality::ClientError && !has_own_path(&service.spec);
+    let hint = if may_be_intended { " (if that is intended, name another path in x-probe)" } else { "" };
     match service.judgment.as_ref().and_then(|judgment| judgment.baseline).filter(|baseline| baseline.quality() > Quality::Absent) {
-        Some(baseline) => format!("answering GET {path} with {answer}, where the previous version gave {baseline}"),
+        Some(baseline) => format!("answering GET {path} with {answer}, where the previous version gave {baseline}{hint}"),
         None => format!("answering GET {path} with {answer}"),
     }
 }

@@ -3,17 +3,31 @@
 use std::sync::Arc;
 
 use cluster_types::host_use::{tying_path, written_paths};
-use cluster_types::{HostNamespace, MountKind, NetworkMode, Node, ServiceMode, ServiceSpec};
+use cluster_types::verdict::Judgment;
+use cluster_types::{HostNamespace, MountKind, NetworkMode, Node, Service, ServiceMode, ServiceSpec, UpdateOrder};
 
 use crate::base::constraint;
 use crate::base::draft::Draft;
 use crate::queries::file_copies;
-use crate::queries::sharing::{data_mounts, shares_data};
+use crate::queries::sharing::{allows_older_image, data_mounts, shares_data};
 use crate::storage::writers::is_deployed_database;
 
 /// Returns why a new task must wait until the one that it replaces has stopped.
 pub(crate) fn obstacle(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<String> {
     conflict(draft, spec).or_else(|| lack_of_room(draft, spec))
+}
+
+/// Returns the earlier spec if a container of it may run beside the replicas.
+pub(crate) fn comparable<'v>(draft: &Draft<'v>, service: &Service, judgment: &Judgment) -> Option<&'v Arc<ServiceSpec>> {
+    let (view, spec) = (draft.view, &service.spec);
+    let earlier = view.spec(service.id, judgment.fallbacks.last()?.version)?;
+    let is_data_safe = data_mounts(earlier).next().is_none() || allows_older_image(view, spec);
+    let can_overlap = |spec: &ServiceSpec| conflict(draft, spec).is_none() && spec.task.parent().is_none();
+    let is_allowed = spec.update.order == UpdateOrder::StartFirst && !spec.mode.is_job() && spec.task.generic.is_empty();
+    // The earlier spec may have had another number of replicas, or no policy.
+    let earlier_now =
+        ServiceSpec { mode: spec.mode, settings: spec.settings.clone(), labels: spec.labels.clone(), ..ServiceSpec::clone(earlier) };
+    (is_allowed && is_data_safe && can_overlap(spec) && can_overlap(&earlier_now)).then_some(earlier)
 }
 
 /// Returns why two containers of a service would harm each other on one host.

@@ -144,3 +144,27 @@ fn power_cuts_during_the_probation_undo_nothing() {
     }
     assert_eq!(results(&lab, "m1", "shop"), ["succeeded", "succeeded"]);
 }
+
+#[test]
+fn a_visitor_who_crashes_the_first_containers_of_a_release_undoes_nothing() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    for (stack, options) in [("shop", "deploy: {replicas: 2}"), ("single", "x-older-image: allow, volumes: [/data]")] {
+        let project = Project::new(&lab, stack);
+        let get = |page: &str| {
+            lab.shell("m1", &format!("curl --silent --noproxy '*' -H 'Host: {stack}.test' http://{}/{page}", lab.ip("m1"))).out
+        };
+        project.write("crash", "#!/bin/sh\nkill 1\nsleep 9\n");
+        project.write(
+            "compose.yaml",
+            &format!("services:\n  site: {{build: ., x-route: 'http://{stack}.test', restart: always, {options}}}\n"),
+        );
+        for (release, command) in [(1, "deploy"), (2, "deploy --detach")] {
+            project.write("Dockerfile", &format!("FROM web\nCOPY --chmod=755 crash /www/cgi-bin/\nRUN echo {release} >/www/version\n"));
+            project.run_ok(&lab, "m1", command);
+        }
+        lab.until("the new version has traffic", || (get("version").trim() == "2").then_some(()));
+        get("cgi-bin/crash");
+        lab.until("the release has a result", || (results(&lab, "m1", stack)[1] != "in progress").then_some(()));
+        assert_eq!((results(&lab, "m1", stack).join(","), get("version").trim()), ("succeeded,succeeded".to_owned(), "2"));
+    }
+}

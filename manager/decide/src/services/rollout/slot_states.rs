@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_types::verdict::{ComparisonState, Judgment};
 use cluster_types::{
     Availability, Cause, FailureAction, NodeState, Service, Task, TaskId, TaskState, Timestamp, UpdateConfig, UpdateState, UpdateStatus,
     Version, bug,
@@ -20,10 +21,14 @@ use crate::queries::file_copies::can_change_node;
 use crate::queries::users::awaited_by;
 use crate::queries::volumes::node_of;
 use crate::services::blame::{self, Blame};
+use crate::services::exits;
 
 /// How long an update waits before it tries a slot again, after a first failure and after one that was not its fault.
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const EXCUSED_RETRY_DELAY: Duration = Duration::from_secs(3);
+
+/// How long the judge may need to begin a comparison after a crash.
+const SUSPICION_LAG: Duration = Duration::from_secs(3);
 
 /// The update states of a service's slots.
 pub(super) struct UpdateSlotStates<'a> {
@@ -64,6 +69,8 @@ pub(super) struct UpdateSlotStates<'a> {
     pub(super) doubtful: BTreeSet<SlotKey>,
     /// The time before which no slot is updated, because a new task has just ended without counting as a failure.
     pub(super) retry_at: Option<Timestamp>,
+    /// Whether the judge is weighing a crash. No old task stops meanwhile.
+    is_suspect: bool,
     service: &'a Service,
     /// Whether the update is replacing tasks, as opposed to being over or paused.
     is_running: bool,
@@ -112,6 +119,7 @@ impl<'a> UpdateSlotStates<'a> {
             has_replaced: false,
             doubtful: BTreeSet::new(),
             retry_at: None,
+            is_suspect: false,
             service,
             is_running: activation != Activation::IfStale && status.state.is_running(),
             // The version to which a rollback returns has served before, and every second of the other one costs requests.
@@ -220,7 +228,7 @@ impl<'a> UpdateSlotStates<'a> {
     /// Returns whether a successor has taken over.
     pub(super) fn end_probations(&mut self, draft: &mut Draft<'_>, limit: usize) -> bool {
         self.successions.sort_by_key(|succession| (succession.new.meta.created, succession.new.id));
-        self.successions.iter_mut().for_each(|succession| succession.has_passed &= self.doubtful.is_empty());
+        self.successions.iter_mut().for_each(|succession| succession.has_passed &= self.doubtful.is_empty() && !self.is_suspect);
         let has_handover = self.successions.iter().take(limit).any(|succession| succession.has_passed);
         for (index, Succession { slot, new, has_passed }) in self.successions.drain(..).enumerate() {
             if index >= limit {
@@ -315,7 +323,7 @@ impl<'a> UpdateSlotStates<'a> {
     /// tells a broken version from a bad host or a moment's outage.
     fn count_failures(&mut self, draft: &mut Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>) -> bool {
         let mut has_second_attempt = probation::applies_to(&self.service.spec);
-        let mut first = true;
+        let (mut first, mut is_tolerated) = (true, false);
         let (forgiven, base) = (self.forgiven, self.base);
         for task in slot.0.iter().filter(|task| task.life.ended_at > forgiven && task.spec_version > base) {
             let has_completed = task.status.state == TaskState::Complete && draft.spec_of(task).is_some_and(|spec| spec.may_complete());
@@ -325,6 +333,10 @@ impl<'a> UpdateSlotStates<'a> {
             }
             let is_beside_old = serving_predecessor(draft, staleness, slot, task).is_some();
             let blame = blame::of_exit(draft, self.service, task);
+            if let Some(judgment) = exits::judgment_of(draft, self.service, task).filter(|_| blame == Blame::Version) {
+                is_tolerated |= self.await_judge(draft, judgment, task);
+                continue;
+            }
             self.doubtful.extend((is_beside_old && !matches!(blame, Blame::Circumstances(_))).then(|| slot.key()));
             let delay = match blame {
                 Blame::Version if is_beside_old && std::mem::take(&mut has_second_attempt) => Some(RETRY_DELAY),
@@ -343,7 +355,22 @@ impl<'a> UpdateSlotStates<'a> {
             self.counted = self.counted.max(task.life.ended_at);
             first = false;
         }
-        !first
+        !first || is_tolerated
+    }
+
+    /// Stops the update while the judge weighs an exit. Returns whether the update continues without the task's slot,
+    /// because the exit has turned out not to be the fault of a version that answers.
+    fn await_judge(&mut self, draft: &Draft<'_>, judgment: &Judgment, task: &Task) -> bool {
+        if exits::is_dismissed(self.service, judgment, task) {
+            return self.service.update.as_ref().is_some_and(|update| update.has_answered);
+        }
+        let is_compared = judgment.comparison.is_some_and(|comparison| comparison.state == ComparisonState::Running);
+        let noticed = task.life.ended.unwrap_or_default().or_long_ago(draft.now).plus(SUSPICION_LAG);
+        if is_compared || noticed > draft.now {
+            self.is_suspect = true;
+            self.retry_at = self.retry_at.max(Some(draft.now.plus(RETRY_DELAY)));
+        }
+        false
     }
 
     /// Returns whether the update must wait for the slot's newest task. That is the case if the

@@ -6,6 +6,7 @@ use std::time::Duration;
 use cluster_types::host_use::is_system_path;
 use cluster_types::{Mount, MountKind, TaskId};
 
+use super::directories::VolumeDirectories;
 use crate::embedded::Shared;
 use crate::usage::is_full;
 
@@ -29,7 +30,7 @@ fn host_directory(shared: &Shared, mount: &Mount) -> Option<PathBuf> {
         MountKind::Bind { source } if !is_system_path(source) => Some(source.into()),
         MountKind::Volume(volume) => match volume.options.get("device").filter(|device| device.starts_with('/')) {
             Some(directory) => Some(directory.into()),
-            None => Some(shared.config.volumes_dir.join(&volume.name).join("data")),
+            None => VolumeDirectories(shared.config.volumes_dir.clone()).data(&volume.name).ok(),
         },
         MountKind::Bind { .. } | MountKind::Tmpfs { .. } => None,
     }
