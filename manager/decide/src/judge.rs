@@ -6,13 +6,15 @@
 //! 1. [`opening`] begins a judgment for each change, and remembers the specs that have served before it.
 //! 2. [`standing`] says whether the change serves yet. The rollout supplies the faults of its new tasks.
 //! 3. [`probation`] watches a version that serves. [`comparison`] runs the earlier version beside a suspect, because
-//!    only a failure that the earlier version does not have is the new one's fault.
+//!    only a failure that the earlier version does not have is the new one's fault. If both cannot run at once,
+//!    [`alone`] decides.
 //! 4. [`policy`] pauses a failed change, or returns its release or the single service to what has last served.
 //!    [`data`] keeps an older image away from data that a newer one has written.
 //! 5. [`results`] gives each release the result that follows from the verdicts of its services.
 //!
 //! A service that is updated as in Swarm has no judgment, and only step 4 applies to it.
 
+mod alone;
 mod canary;
 mod comparison;
 mod copies;
@@ -101,6 +103,9 @@ fn advance(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) {
         Verdict::Observing { until, .. } => observe(draft, service, judgment, until),
         Verdict::Failed(fault) if fault.kind != FaultKind::Probation => recover(draft, service, judgment),
         Verdict::Failed(_) | Verdict::Proven => {}
+    }
+    if judgment.verdict == Verdict::Proven {
+        opening::improve_baseline(draft, service, judgment);
     }
     if !probation::is_comparing(judgment) && !unscaled::is_trying(draft.view, service, judgment) {
         copies::remove(draft, service.id);

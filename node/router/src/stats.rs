@@ -12,6 +12,7 @@ use cluster_types::limits::REVISION_HISTORY;
 use cluster_types::route::archive::{LineHead, write_line};
 use cluster_types::route::{ResponseStats, RouteTraffic};
 use cluster_types::scaling::RouterLoad;
+use http::header::{AUTHORIZATION, COOKIE};
 use parking_lot::Mutex;
 use serde_json::json;
 use tokio::sync::Notify;
@@ -113,6 +114,7 @@ pub(crate) struct Attempts {
 struct Forwarded {
     method: http::Method,
     uri: http::Uri,
+    is_anonymous: bool,
     way: Arc<CompiledRoute>,
 }
 
@@ -256,7 +258,8 @@ impl Attempts {
 
 impl Forwarded {
     fn of(entry: &RouteEntry, head: &RequestHead) -> Self {
-        Self { method: head.parts.method.clone(), uri: head.parts.uri.clone(), way: Arc::clone(&entry.way) }
+        let is_anonymous = ![COOKIE, AUTHORIZATION].iter().any(|name| head.parts.headers.contains_key(name));
+        Self { method: head.parts.method.clone(), uri: head.parts.uri.clone(), is_anonymous, way: Arc::clone(&entry.way) }
     }
 }
 
@@ -350,8 +353,8 @@ impl StatsState {
     }
 
     fn record_path<'h>(&mut self, request: &Forwarded, host: impl FnOnce() -> Option<&'h str>, side: Side, status: u16, is_broken: bool) {
-        let (method, path) = (request.method.as_str(), request.uri.path());
-        self.paths.record(Response { method, path, side, status, is_broken, at: START.elapsed() }, || {
+        let (method, path, is_anonymous) = (request.method.as_str(), request.uri.path(), request.is_anonymous);
+        self.paths.record(Response { method, path, side, status, is_broken, is_anonymous, at: START.elapsed() }, || {
             let route = &request.way.route;
             let target = request.uri.path_and_query().map(|it| it.as_str()).filter(|it| it.len() <= MAX_EXAMPLE_BYTES)?.to_owned();
             Some(ProbeRequest { port: route.port, protocol: route.protocol, scheme: route.scheme, host: host()?.to_owned(), target })

@@ -64,7 +64,7 @@ pub enum Reply {
 /// The request of a probe. It has no method, because that is always `GET`.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct ProbeRequest {
-    /// The container's port.
+    /// The container's port, or 0 for those on which it listens.
     pub port: u16,
     /// The protocol on that port.
     pub protocol: AppProtocol,

@@ -316,6 +316,8 @@ pub enum ComparisonState {
     NoDifference,
     /// The earlier version has failed too.
     EarlierFailed,
+    /// The new version is judged alone, and a container that had failed was replaced to see whether that helps.
+    Restarted,
 }
 
 /// The image that has last run with write access to some data.

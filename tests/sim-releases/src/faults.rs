@@ -47,6 +47,13 @@ pub(crate) struct Episode {
 /// Draws the faults of a release that begins at a time.
 pub(crate) fn draw(chance: &mut SeededRng, scenario: &Scenario, hosts: usize, begin: Timestamp) -> Vec<Episode> {
     let count = if scenario.defect.is_some() { chance.below(2) } else { chance.within(1..=4) };
+    let can_outlast =
+        scenario.defect.is_none() && matches!(scenario.traffic, 0 | 100) && scenario.resilience != Resilience::StaysDisconnected;
+    if scenario.stops_first() && can_outlast && chance.percent(30) {
+        // A version that is judged alone outlasts one short outage, if all its paths have worked before.
+        let from = begin.plus(scenario.loading + chance.millis(15_000..=60_000));
+        return vec![Episode { fault: Fault::ExternalOutage, from, until: from.plus(chance.millis(1_000..=60_000)) }];
+    }
     let mut episodes = Vec::new();
     for _ in 0..count {
         let fault = match chance.below(7) {

@@ -133,7 +133,7 @@ impl Router {
                 target: path.to_owned(),
             })
         };
-        self.book.record(Response { method, path, side, status, is_broken, at: Duration::from_millis(now.0) }, example);
+        self.book.record(Response { method, path, side, status, is_broken, is_anonymous: true, at: Duration::from_millis(now.0) }, example);
     }
 
     /// Answers a query of the leader.

@@ -187,6 +187,7 @@ fn add(sum: &mut PathReport, path: &PathReport) {
         (sum.failed_ago, sum.status) = (path.failed_ago, path.status);
         sum.example.clone_from(&path.example);
     }
+    sum.proven = sum.proven.take().or_else(|| path.proven.clone());
     sum.broken_ago = sum.broken_ago.into_iter().chain(path.broken_ago).min();
     sum.streak = sum.streak.saturating_add(path.streak);
     (sum.now, sum.before) = (sum.now.plus(path.now), sum.before.plus(path.before));

@@ -17,6 +17,7 @@ use super::signs::{Signs, describe, expected, has_broken_request, is_breakdown, 
 use super::statistics::{Tally, is_clearly_worse};
 use crate::base::draft::Draft;
 use crate::base::evidence::{Observation, Party, Topic};
+use crate::services::admission::Admission;
 use crate::services::blame::{self, Blame};
 use crate::services::exits::{is_crash, life_of};
 use crate::services::{admission, explain};
@@ -33,6 +34,9 @@ const MAX_REQUIRED_LIFE: Duration = Duration::from_secs(15);
 
 /// How long after a crash the routers still report a request that has caused it.
 const REQUEST_MEMORY: Duration = Duration::from_secs(24);
+
+/// The number of failures with which the earlier version shows that it is no better at a path.
+const ACQUITTING_FAILURES: u64 = 3;
 
 /// The number of paths that are replayed, and the time between the first rounds and between later ones.
 const MAX_REPLAYED_PATHS: usize = 3;
@@ -113,7 +117,16 @@ fn distrust_fallback(judgment: &mut Judgment) {
 /// Returns whether the live requests for a path speak against the new version so far. On a quiet site, they need
 /// longer than the rest of a comparison to become conclusive.
 fn is_one_sided(path: &PathReport) -> bool {
-    path.current.failed >= path.current.succeeded.max(1) && path.earlier.failed == 0
+    path.current.failed >= path.current.succeeded.max(1) && path.earlier.failed == 0 && needs_live_requests(path)
+}
+
+/// Returns whether live requests for a path can still show a difference. The earlier version must not answer any others.
+fn needs_live_requests(path: &PathReport) -> bool {
+    let PathReport { now, before, current, earlier, .. } = path;
+    let is_unknown_to_earlier = before.succeeded + earlier.succeeded == 0 && before.rejected + earlier.rejected > 0;
+    let fails_alike = earlier.failed >= ACQUITTING_FAILURES && current.failure_share() <= 2.0 * earlier.failure_share();
+    let has_recovered = current.failed == 0 && current.total() as f64 * now.failure_share() >= ACQUITTING_FAILURES as f64 * 2.0;
+    !is_unknown_to_earlier && !fails_alike && !has_recovered
 }
 
 /// The containers of a comparison whose earlier version serves.
@@ -156,7 +169,7 @@ impl<'v> Containers<'v> {
         let request = admission::request(&service.spec);
         let fresh = copies::task(view, copy).filter(|task| task.status.is_serving());
         let fresh = fresh.filter(|task| admission::of(draft, service, task, request.as_ref(), since).has_passed());
-        Ok(answer.filter(admission::Admission::has_passed).map(|_| Self { earlier, earlier_spec, copy, fresh }))
+        Ok(answer.filter(Admission::has_passed).map(|_| Self { earlier, earlier_spec, copy, fresh }))
     }
 
     /// Returns the requests that the routers must send to the containers. They use the ports of the current routes.
@@ -169,8 +182,15 @@ impl<'v> Containers<'v> {
             .latest_traffic(service.id)
             .filter(|_| ports(&service.spec) == ports(self.earlier_spec))?;
         let is_recent = |path: &&PathReport| traffic.at.minus(path.failed_ago) >= judgment.began.or_long_ago(draft.now);
-        let paths =
-            traffic.paths.iter().filter(is_recent).filter(|path| super::signs::fails_more_often(path)).map(|path| path.key).collect();
+        let suspects = traffic.paths.iter().filter(is_recent).filter(|path| super::signs::fails_more_often(path));
+        // A `GET` request is replayed first, so that no client learns that the earlier version lacks its path.
+        let is_known = |path: &PathReport| {
+            let topic =
+                judgment.comparison.map(|it| Topic::Replay { comparison: it.index, path: Some(path.key), party: Party::EarlierWithFresh });
+            let replayed = topic.and_then(|topic| admission::replies(draft, service, topic)?.last()?.answer());
+            path.example.is_none() || path.before.succeeded > 0 || replayed.is_some_and(|it| it.quality() != Quality::ClientError)
+        };
+        let paths = suspects.filter(|path| needs_live_requests(path) && is_known(path)).map(|path| path.key).collect();
         Some(Diversion { current: admission::address_of(draft, self.fresh?)?, earlier: admission::address_of(draft, self.earlier)?, paths })
     }
 }
@@ -361,7 +381,12 @@ impl Trial<'_, '_> {
             let answer =
                 task.status.is_serving().then(|| admission::of(draft, self.service, task, request.as_ref(), self.comparison.since));
             if let Some((condition, output)) = admission::overdue(draft, self.service, task, answer.as_ref()) {
-                return Some((format!("a new container is {condition}, while the previous version works"), output));
+                let has_errors = matches!(answer, Some(Admission::Refused { answer: Answer::Status(_), .. }));
+                let Some(probe) = self.replays().into_iter().find(|replay| replay.path.is_none() && has_errors) else {
+                    return Some((format!("a new container is {condition}, while the previous version works"), output));
+                };
+                // The earlier version may have given its good answer before an outage, so both are asked again.
+                self.rounds(draft, &probe, [Party::Fresh, Party::EarlierWithFresh], Some(task));
             }
         }
         let interval = self.service.spec.task.container.health.interval.unwrap_or(DEFAULT_CHECK_INTERVAL);

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::evidence::{Answer, Quality};
-use cluster_types::verdict::{Fallback, FaultKind, Judgment, LeftVersion, Verdict};
+use cluster_types::verdict::{DEFAULT_PROBATION, Fallback, FaultKind, Judgment, LeftVersion, Verdict};
 use cluster_types::{ONE_OFF_LABEL, Service, ServiceSpec, Task, TaskState, stack_of};
 
 use crate::base::draft::Draft;
@@ -149,6 +149,27 @@ pub(super) fn measure_baseline(draft: &mut Draft<'_>, service: &Service, judgmen
     let request = admission::request_for(spec, &policy.probe).filter(|request| admission::may_try(view, &service.spec, request));
     if let Some(request) = request.filter(|_| last.is_none_or(|last| is_outdated(last.received))) {
         admission::probe(draft, service, Topic::Baseline, task, &request);
+    }
+}
+
+/// Asks a proven version again for some time if it has answered with a server error. The first containers of a stack often
+/// do so until their database is up, and that must not lower the demands on the next release.
+pub(super) fn improve_baseline(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) {
+    let is_error = |answer: Answer| answer.quality() == Quality::ServerError;
+    let began = judgment.began.or_long_ago(draft.now);
+    let may_improve = judgment.baseline.is_some_and(is_error) && draft.now.since(began) < DEFAULT_PROBATION;
+    let request = admission::request(&service.spec).filter(|_| may_improve && service.spec.task.container.sleep_after().is_none());
+    let Some((request, replies)) = request.zip(admission::replies(draft, service, Topic::Watch)) else { return };
+    let last = replies.last().filter(|last| last.asked >= began);
+    if let Some(answer) = last.and_then(|last| last.answer()).filter(|answer| answer.quality() > Quality::ServerError) {
+        judgment.baseline = Some(answer);
+        return;
+    }
+    draft.judge_again(service.id);
+    draft.judge_at(draft.now.plus(BASELINE_INTERVAL), service.id);
+    let serving = draft.view.tasks_of_service(service.id).find(|task| task.should_run() && task.status.is_serving());
+    if let Some(task) = serving.filter(|_| last.is_none_or(|last| draft.now.since(last.received) >= BASELINE_INTERVAL)) {
+        admission::probe(draft, service, Topic::Watch, task, &request);
     }
 }
 

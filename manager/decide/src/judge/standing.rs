@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use cluster_types::evidence::Quality;
 use cluster_types::verdict::{Fault, FaultKind, Judgment};
 use cluster_types::{
     Cause, Lifecycle, RolloutOutcome, RolloutReport, RolloutScope, Service, ServiceSpec, Task, TaskState, Timestamp, UpdateCause, Version,
@@ -13,7 +14,7 @@ use crate::base::draft::Draft;
 use crate::base::stale::needs_restart;
 use crate::planning::rollout_report;
 use crate::queries::lifecycle;
-use crate::services::admission::{self, START_TIMEOUT};
+use crate::services::admission::{self, Admission, START_TIMEOUT};
 use crate::services::blame::{self, Blame};
 use crate::services::rollout::failures::SCHEDULING_TIMEOUT;
 use crate::services::{exits, explain};
@@ -236,10 +237,10 @@ impl Check<'_> {
         let has_way_back = self.judgment.is_some_and(|judgment| probation::has_way_back(draft.view, self.service, judgment));
         let is_updated = scope.update(self.service).is_some();
         let has_exits = self.judgment.is_some() && !exits::left_to_judge(draft, self.service).is_empty();
-        if is_updated && has_way_back && !has_exits {
-            return Standing::Serving;
-        }
         let running = Vec::from_iter(wanted.iter().filter(|task| task.status.is_serving() && self.is_current(draft, task)));
+        if is_updated && has_way_back && !has_exits {
+            return self.of_answers(draft, &running);
+        }
         let period = |task: &Task| match task.failures {
             1.. => RESTART_OBSERVATION,
             0 if has_way_back && task.spec_version >= scope.version => self.service.spec.update.monitor,
@@ -255,9 +256,33 @@ impl Check<'_> {
         let answer = admission::of(draft, self.service, first, admission::request(&self.service.spec).as_ref(), self.began);
         match admission::overdue(draft, self.service, first, Some(&answer)) {
             Some((condition, output)) => self.stuck(draft, first, &condition, output),
-            None if is_observed && answer.has_passed() => Standing::Serving,
+            None if is_observed && answer.has_passed() => self.of_answers(draft, &running),
             None => Standing::Waiting,
         }
+    }
+
+    /// An update admits tasks that fail as the old ones do at that time, but that is no success yet.
+    fn of_answers(&self, draft: &mut Draft<'_>, running: &[&Arc<Task>]) -> Standing {
+        let (request, required) = (admission::request(&self.service.spec), admission::required(self.service));
+        let (is_interrupted, mut failing) = (self.judgment.is_some_and(|judgment| judgment.stays), None);
+        for task in running {
+            match admission::of(draft, self.service, task, request.as_ref(), self.began) {
+                Admission::Passed(Some(answer)) if answer.quality() == Quality::ServerError && required > Quality::ServerError => {
+                    failing = Some((task, answer));
+                }
+                // A new leader has not seen the answers of the old tasks.
+                Admission::Refused { answer, .. } if is_interrupted => failing = Some((task, answer)),
+                Admission::Pending => return Standing::Waiting,
+                Admission::Passed(_) | Admission::Refused { .. } => return Standing::Serving,
+            }
+        }
+        let Some(((task, answer), request)) = failing.zip(request) else { return Standing::Serving };
+        if !admission::is_past(draft, self.service, task, admission::ERROR_TIMEOUT) {
+            return Standing::Waiting;
+        }
+        let condition = format!("answering GET {} with {answer}, and the previous version fails too", request.path());
+        let reason = explain::stuck(draft, self.service, task, &condition);
+        Standing::Failed(Fault { kind: FaultKind::Interruption, reason, output: admission::last_output(draft, self.service, task) })
     }
 
     fn stuck(&self, draft: &Draft<'_>, task: &Task, condition: &str, output: String) -> Standing {

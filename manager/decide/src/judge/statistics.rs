@@ -3,6 +3,9 @@
 /// The highest probability of a difference by chance at which the difference counts.
 const SIGNIFICANCE: f64 = 0.001;
 
+/// The same if the earlier version fails too. A visitor can keep that up, and the counts are tested every second.
+const SIGNIFICANCE_IF_BOTH_FAIL: f64 = 1e-7;
+
 /// The failures among some attempts.
 #[derive(Debug, Clone, Copy, Default)]
 pub(super) struct Tally {
@@ -24,9 +27,10 @@ pub(super) fn is_clearly_worse(new: Tally, earlier: Tally) -> bool {
     }
     let (bad, all) = (new.bad.saturating_add(earlier.bad), new.all.saturating_add(earlier.all));
     let probability = |in_new: u64| (ln_choose(new.all, in_new) + ln_choose(earlier.all, bad - in_new) - ln_choose(all, bad)).exp();
+    let significance = if earlier.bad == 0 { SIGNIFICANCE } else { SIGNIFICANCE_IF_BOTH_FAIL };
     // The terms only become smaller, because the observed number is above the expected one.
-    let tail = (new.bad..=bad.min(new.all)).map(probability).take_while(|term| *term > SIGNIFICANCE * 1e-6).take(10_000);
-    tail.sum::<f64>() < SIGNIFICANCE
+    let tail = (new.bad..=bad.min(new.all)).map(probability).take_while(|term| *term > significance * 1e-6).take(10_000);
+    tail.sum::<f64>() < significance
 }
 
 fn ln_choose(all: u64, chosen: u64) -> f64 {
@@ -58,6 +62,7 @@ mod tests {
             |bad, all, earlier_bad, earlier_all| is_clearly_worse(Tally { bad, all }, Tally { bad: earlier_bad, all: earlier_all });
         assert!(is_worse(7, 7, 0, 7) && !is_worse(6, 6, 0, 6));
         assert!(is_worse(12, 1_000, 0, 1_000) && !is_worse(8, 1_000, 0, 1_000));
+        assert!(is_worse(32, 32, 5, 32) && !is_worse(31, 52, 15, 54), "a version that fails too needs a larger difference");
         assert!(!is_worse(1_000, 1_000, 0, 0), "the earlier version has shown nothing");
         assert!(!is_worse(60_000, 100_000, 50_000, 100_000), "significant, but not twice as often");
         assert!(!is_worse(u64::MAX, u64::MAX, u64::MAX, u64::MAX));

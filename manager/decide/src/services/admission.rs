@@ -9,10 +9,10 @@ use std::time::Duration;
 use cluster_state::View;
 use cluster_types::evidence::{Answer, ProbeRequest, Quality, Question, Reply};
 use cluster_types::route::{AppProtocol, Middleware};
-use cluster_types::verdict::{ProbePath, Verdict};
+use cluster_types::verdict::ProbePath;
 use cluster_types::{NetworkMode, Protocol, Route, Scheme, Service, ServiceSpec, Task, Timestamp, bug};
 
-use super::{blame, side_by_side};
+use super::{blame, exits, side_by_side};
 use crate::base::draft::Draft;
 use crate::base::evidence::{Inquiry, Observation, Topic};
 use crate::storage::writers::{is_built, is_deployed_database, is_engine_data};
@@ -21,10 +21,7 @@ use crate::storage::writers::{is_built, is_deployed_database, is_engine_data};
 pub(crate) const START_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// How long it may take if it says that it is broken, through its health check or an error page.
-const ERROR_TIMEOUT: Duration = Duration::from_secs(20);
-
-/// How long an update waits for the answer of an old task before it stops that task.
-const BASELINE_WAIT: Duration = Duration::from_secs(2);
+pub(crate) const ERROR_TIMEOUT: Duration = Duration::from_secs(20);
 
 /// How many errors in a row show that they are steady.
 const STEADY_ANSWERS: usize = 5;
@@ -131,6 +128,12 @@ pub(crate) fn replies(draft: &Draft<'_>, service: &Service, topic: Topic) -> Opt
     Some(draft.measurements.evidence.as_ref()?.replies(service.id, topic))
 }
 
+/// Returns the output that came with a task's last answer to a probe.
+pub(crate) fn last_output(draft: &Draft<'_>, service: &Service, task: &Task) -> String {
+    let replies = replies(draft, service, Topic::Admission(task.id)).unwrap_or_default();
+    replies.last().map(|last| last.output().to_owned()).unwrap_or_default()
+}
+
 /// Returns the worst answer that is as good as that of the version before.
 pub(crate) fn required(service: &Service) -> Quality {
     let baseline = service.judgment.as_ref().and_then(|judgment| judgment.baseline).map(Answer::quality);
@@ -142,20 +145,6 @@ pub(crate) fn required(service: &Service) -> Quality {
         _ if !is_routed => Quality::Absent,
         _ => Quality::ServerError,
     }
-}
-
-/// Returns whether the old tasks must not stop yet, because it is unknown whether they have come to answer well.
-pub(crate) fn awaits_baseline(draft: &mut Draft<'_>, service: &Service) -> bool {
-    let is_probed = !service.spec.routes.is_empty() && request(&service.spec).is_some();
-    let Some(judgment) = service.judgment.as_ref().filter(|it| is_probed && it.verdict == Verdict::Waiting) else { return false };
-    let began = judgment.began.or_long_ago(draft.now);
-    let deadline = began.max(draft.measurements.since).plus(BASELINE_WAIT);
-    let is_unknown = replies(draft, service, Topic::Baseline).is_some_and(|replies| replies.last().is_none_or(|last| last.asked < began));
-    let awaits = is_unknown && required(service) < Quality::Good && deadline > draft.now;
-    if awaits {
-        draft.wake(deadline, service.id);
-    }
-    awaits
 }
 
 /// Returns whether a running task of a service or of its comparison has answered well enough since a time. It is
@@ -178,7 +167,7 @@ pub(crate) fn of(draft: &mut Draft<'_>, service: &Service, task: &Task, request:
         _ => probe(draft, service, topic, task, request),
     }
     match refused {
-        Some(answer) if is_shared_error(draft, service, last) => Admission::Passed(Some(answer)),
+        Some(answer) if task.service == service.id && is_shared_error(draft, service, last) => Admission::Passed(Some(answer)),
         Some(answer) => Admission::Refused { answer, output: last.output().to_owned() },
         None => Admission::Pending,
     }
@@ -201,16 +190,21 @@ fn is_shared_error(draft: &Draft<'_>, service: &Service, reply: &Observation) ->
 /// Returns whether a task has answered with errors for so long that the earlier version has been asked meanwhile.
 fn has_steady_errors(draft: &Draft<'_>, service: &Service, task: &Task) -> bool {
     let replies = replies(draft, service, Topic::Admission(task.id)).unwrap_or_default();
-    let is_error = |answer: Answer| answer.quality() < required(service) && !answer.may_be_starting();
+    // A change that was interrupted has had its time to start.
+    let is_late = service.current_judgment().is_some_and(|judgment| judgment.stays) && task.service == service.id;
+    let is_error = |answer: Answer| answer.quality() < required(service) && (is_late || !answer.may_be_starting());
     replies.iter().rev().take_while(|reply| reply.answer().is_some_and(is_error)).count() >= STEADY_ANSWERS
 }
 
-/// Returns whether no old task is left to show how the earlier version answers now, although a comparison could.
+/// Returns whether no old task shows that the earlier version answers well now, although a comparison could.
 fn needs_witness(draft: &Draft<'_>, service: &Service) -> bool {
-    let Some(judgment) = service.current_judgment().filter(|judgment| judgment.verdict == Verdict::Waiting) else { return false };
+    let Some(judgment) = service.current_judgment().filter(|it| exits::is_open(it) && !it.verdict.serves()) else { return false };
     let is_old = |task: &Task| draft.spec_of(task).is_some_and(|spec| spec.template() != service.spec.template());
     let has_witness = draft.view.tasks_of_service(service.id).any(|task| task.should_run() && task.status.is_serving() && is_old(task));
-    !has_witness && side_by_side::comparable(draft, service, judgment).is_some()
+    // Old tasks that fail too may only have lost their connections in an outage.
+    let last = replies(draft, service, Topic::Baseline).and_then(|replies| replies.last()?.answer());
+    let is_working = last.is_none_or(|answer| answer.quality() >= required(service));
+    !(has_witness && is_working) && side_by_side::comparable(draft, service, judgment).is_some()
 }
 
 /// Returns whether new tasks answer with errors that only a comparison can attribute to their version.

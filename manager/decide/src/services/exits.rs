@@ -11,7 +11,7 @@ use cluster_state::View;
 use cluster_types::verdict::{FaultKind, Judgment, Verdict};
 use cluster_types::{FailureAction, Ratio, Service, Task, TaskState};
 
-use super::{rollout, side_by_side};
+use super::side_by_side;
 use crate::base::draft::Draft;
 
 /// A worker that exits with 0 after this long has done so on purpose, for example to free its memory.
@@ -48,7 +48,7 @@ pub(crate) fn judgment_of<'s>(draft: &Draft<'_>, service: &'s Service, task: &Ta
     // A change that has found no old task to replace has no update.
     let update = service.update.as_ref().filter(|update| update.target >= judgment.target);
     let is_own = task.life.ended >= Some(judgment.began) && (update.is_some() || !judgment.fallbacks.is_empty());
-    let config = update.map_or(service.spec.update, |update| rollout::config(service, update));
+    let config = update.and_then(|update| update.config).unwrap_or(service.spec.update);
     // A user who tolerates failures has asked for them to be counted.
     let is_strict = config.failure_action != FailureAction::Continue && config.max_failure_ratio == Ratio(0);
     let has_had_requests = !service.spec.routes.is_empty() && update.is_none_or(|it| it.has_answered || it.state.is_rollback());

@@ -514,7 +514,7 @@ fn verdicts_and_the_facts_behind_them_are_stored_with_format_28() {
     let result = ReleaseResult { output: "no key".into(), had_succeeded: true, ..ReleaseResult::default() };
     let stored = (
         (ServiceStep::Judged(Box::new(judgment)), faults.map(Verdict::Failed), [Verdict::Waiting, Verdict::Proven]),
-        [ComparisonState::Impossible, ComparisonState::NoDifference, ComparisonState::EarlierFailed],
+        [ComparisonState::Impossible, ComparisonState::NoDifference, ComparisonState::EarlierFailed, ComparisonState::Restarted],
         (spec::Settings { release: Some(policy), ..Default::default() }, [ProbePath::Root, ProbePath::Off]),
         (volume, NamedStep::Written("web".into(), writer), job),
         (result, ReleaseStep::Queue, ServiceStep::Restored { is_undo: false, runs: false, revision: Some(1) }),

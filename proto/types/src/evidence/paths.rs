@@ -110,6 +110,8 @@ pub struct Response<'r> {
     pub status: u16,
     /// Whether a container ended the connection before its response was complete, as in a crash.
     pub is_broken: bool,
+    /// Whether the request had neither cookies nor credentials, so that a probe can repeat it.
+    pub is_anonymous: bool,
     /// The time, on any clock that the book's user keeps to.
     pub at: Duration,
 }
@@ -123,6 +125,8 @@ pub struct PathReport {
     pub label: String,
     /// The last failed request, if its method was `GET`.
     pub example: Option<ProbeRequest>,
+    /// An anonymous `GET` request that the earlier version has answered with a success.
+    pub proven: Option<ProbeRequest>,
     /// The status of the last failed request.
     pub status: u16,
     /// The responses of the new version's replicas.
@@ -160,6 +164,7 @@ struct Entry {
     counts: Counts,
     streak: u64,
     failure: Option<Box<Failure>>,
+    proven: Option<Box<ProbeRequest>>,
 }
 
 #[derive(Debug)]
@@ -172,11 +177,11 @@ struct Failure {
 }
 
 impl PathBook {
-    /// Counts a response. `request` is called only for a failed `GET` request.
+    /// Counts a response. `request` is called only for a `GET` request that has failed, or is the first to succeed.
     pub fn record(&mut self, response: Response<'_>, request: impl FnOnce() -> Option<ProbeRequest>) {
         let (page, key) = (self.sides.entry(response.side).or_default(), PathKey::of(response.method, response.path));
         if response.status < 500 {
-            return page.record_answer(key, response);
+            return page.record_answer(key, response, request);
         }
         if page.paths.get(&key).is_none_or(|entry| entry.failure.is_none()) {
             page.make_room_for_failure();
@@ -226,12 +231,13 @@ impl PathBook {
             key,
             label: failure.label.clone(),
             example: failure.example.clone(),
+            proven: self.earlier_pages(query).rev().find_map(|page| page.paths.get(&key)?.proven.as_deref().cloned()),
             status: failure.status,
             now: sum(self.new_pages(query), key),
             streak,
             failed_ago: now.saturating_sub(failure.at),
             broken_ago: failure.broken_at.map(|at| now.saturating_sub(at)),
-            before: sum(self.sides.range(Side::Revision(0)..=Side::Revision(query.last_earlier)).map(|(_, page)| page), key),
+            before: sum(self.earlier_pages(query), key),
             current: sum(self.sides.get(&Side::Current).into_iter(), key),
             earlier: sum(self.sides.get(&Side::Earlier).into_iter(), key),
         };
@@ -240,6 +246,10 @@ impl PathBook {
         reports.sort_by_key(|report| std::cmp::Reverse((report.before.succeeded > 0, is_diverted(&report.key), report.now.failed)));
         reports.truncate(MAX_REPORTED_PATHS);
         reports
+    }
+
+    fn earlier_pages(&self, query: &TrafficQuery) -> impl DoubleEndedIterator<Item = &Page> {
+        self.sides.range(Side::Revision(0)..=Side::Revision(query.last_earlier)).map(|(_, page)| page)
     }
 
     fn new_pages(&self, query: &TrafficQuery) -> impl Iterator<Item = &Page> {
@@ -252,7 +262,7 @@ fn sum<'p>(pages: impl Iterator<Item = &'p Page>, key: PathKey) -> Counts {
 }
 
 impl Page {
-    fn record_answer(&mut self, key: PathKey, response: Response<'_>) {
+    fn record_answer(&mut self, key: PathKey, response: Response<'_>, request: impl FnOnce() -> Option<ProbeRequest>) {
         self.last_success = Some(response.at);
         // Scanners request many paths that do not exist, which must not fill the page.
         let may_add = response.status != 404 || response.side == Side::Earlier;
@@ -261,6 +271,9 @@ impl Page {
         if let Some(entry) = entry {
             entry.counts.record(response.status);
             entry.streak = 0;
+            if entry.proven.is_none() && response.is_anonymous && response.method == "GET" && response.status == 200 {
+                entry.proven = request().map(Box::new);
+            }
         }
     }
 
@@ -284,7 +297,9 @@ mod tests {
 
     fn record(book: &mut PathBook, revision: u64, path: &str, status: u16, second: u64) {
         let (side, at) = (Side::Revision(revision), Duration::from_secs(second));
-        book.record(Response { method: "POST", path, side, status, is_broken: false, at }, || panic!("a POST is never repeated"));
+        book.record(Response { method: "POST", path, side, status, is_broken: false, is_anonymous: true, at }, || {
+            panic!("a POST is never repeated")
+        });
     }
 
     fn report(book: &PathBook, second: u64) -> Vec<PathReport> {

@@ -168,3 +168,59 @@ fn a_visitor_who_crashes_the_first_containers_of_a_release_undoes_nothing() {
         assert_eq!((results(&lab, "m1", stack).join(","), get("version").trim()), ("succeeded,succeeded".to_owned(), "2"));
     }
 }
+
+/// Deploys a site with a volume. Its pages give the status in `/outside/status`, unless the script ends first.
+fn deploy_orders(lab: &Lab, project: &Project, orders: &str, options: &str) -> cluster_lab::CommandOutput {
+    let page = |script: &str| format!("#!/bin/sh\n{script}\necho Status: $(cat /outside/status) Page\necho\n");
+    project.write("index.cgi", &page(""));
+    project.write("orders", &page(orders));
+    project.write("Dockerfile", "FROM web\nCOPY --chmod=755 index.cgi orders /www/cgi-bin/\n");
+    let mounts = format!("['data:/data', '{}:/outside:ro']", lab.directory().join("outside").display());
+    let site = format!("build: ., x-route: 'http://shop.test', volumes: {mounts}, {options}");
+    project.write("compose.yaml", &format!("services:\n  site: {{{site}}}\nvolumes: {{data: }}\n"));
+    project.try_run(lab, "m1", "deploy")
+}
+
+fn set_outside(lab: &Lab, status: u16) {
+    let directory = lab.directory().join("outside");
+    assert_eq!(lab.shell("m1", &format!("mkdir -p {0} && echo {status} >{0}/status", directory.display())).code, 0);
+}
+
+#[test]
+fn a_single_replica_is_undone_for_a_page_that_it_has_lost_but_not_for_an_outage() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    set_outside(&lab, 200);
+    for orders in ["# 1", "# 2"] {
+        assert_eq!(deploy_orders(&lab, &project, orders, "").code, 0);
+        lab.until("an order is shown", || (status_of(&lab, "GET", "orders/7") == "200").then_some(()));
+    }
+    set_outside(&lab, 500);
+    let began = std::time::Instant::now();
+    lab.until("the outage has lasted long enough", || {
+        assert_ne!(status_of(&lab, "GET", "orders/7"), "200");
+        (began.elapsed().as_secs() > 20).then_some(())
+    });
+    set_outside(&lab, 200);
+    assert_eq!(results(&lab, "m1", "shop"), ["succeeded", "succeeded"]);
+
+    lab.until("orders are shown again", || (status_of(&lab, "GET", "orders/7") == "200").then_some(()));
+    assert_eq!(deploy_orders(&lab, &project, "echo Status: 500 Broken; echo; exit", "").code, 0);
+    lab.until("it is undone", || {
+        status_of(&lab, "GET", "orders/8");
+        (results(&lab, "m1", "shop")[2] == "undone").then_some(())
+    });
+}
+
+#[test]
+fn a_release_that_fails_like_its_predecessor_succeeds_only_when_it_answers() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    set_outside(&lab, 200);
+    assert_eq!(deploy_orders(&lab, &project, "# 1", "deploy: {replicas: 2}").code, 0);
+    set_outside(&lab, 500);
+    let deployed = deploy_orders(&lab, &project, "# 2", "deploy: {replicas: 2}");
+    assert!(deployed.code == 7 && deployed.err.contains("the previous version fails too"), "{deployed:?}");
+    set_outside(&lab, 200);
+    lab.until("it succeeds", || (results(&lab, "m1", "shop") == ["succeeded", "succeeded"]).then_some(()));
+}

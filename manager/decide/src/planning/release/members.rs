@@ -8,7 +8,8 @@ use cluster_types::verdict::{Fault, FaultKind, Verdict};
 use cluster_types::{Cause, NodeId, NodeState, ONE_OFF_LABEL, Service, Version};
 
 /// What the result of a release says if circumstances have interrupted it.
-pub(crate) const NOT_TO_BLAME: &str = "The release is not to blame, so it stays. It continues when it can, or when you deploy again.";
+pub(crate) const NOT_TO_BLAME: &str =
+    "The earlier release would do no better, so this one stays. It continues when it can, or when you deploy again.";
 
 /// The state of one service of a release.
 #[derive(Debug, Clone, PartialEq, Eq)]

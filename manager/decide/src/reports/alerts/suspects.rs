@@ -5,6 +5,7 @@ use std::time::Duration;
 use cluster_diagnosis::Finding;
 use cluster_state::View;
 use cluster_types::stack::deploy_number;
+use cluster_types::verdict::ComparisonState;
 use cluster_types::{Revision, Service, ServiceSpec, Timestamp, stack_of};
 
 use super::condition::minutes;
@@ -84,12 +85,26 @@ pub(super) fn with_suspected_release(mut finding: Finding, view: &View, service:
     change[..1].make_ascii_uppercase();
     finding.evidence.push(format!("{change}{message} was deployed {} ago by {}{proof}.", age(*at, now), author.by));
     let command = undo_command(view, service, &release);
-    if has_worked {
+    let compared = comparison_note(service, now);
+    finding.evidence.extend(compared.map(str::to_owned));
+    if has_worked || compared.is_some() {
         return finding.with_step("if the logs point to that deploy, undo it", command);
     }
     let mut finding = finding.with_step("undo that deploy", command);
     finding.next.rotate_right(1);
     finding
+}
+
+/// Says what the judge's comparison with the previous version has shown about errors that occur now.
+fn comparison_note(service: &Service, now: Timestamp) -> Option<&'static str> {
+    let comparison = service.current_judgment().filter(|judgment| judgment.verdict.serves())?.comparison?;
+    match comparison.state {
+        ComparisonState::Running => Some("The leader is comparing it with the previous version, and undoes it if that does better."),
+        ComparisonState::NoDifference | ComparisonState::EarlierFailed if now.since(comparison.until) < DEPLOY_SUSPICION => {
+            Some("The previous version has done no better in a comparison.")
+        }
+        _ => None,
+    }
 }
 
 /// Returns the last release of a dependency before the errors, if the route has not worked since.

@@ -13,7 +13,7 @@ use crate::base::slots::{Slot, SlotKey, Slots};
 use crate::base::stale::Staleness;
 use crate::base::stop_timeout;
 use crate::schedule;
-use crate::services::{admission, side_by_side};
+use crate::services::side_by_side;
 
 /// Starts updating a slot. With start-first, the old task stays until the new one serves traffic.
 /// With stop-first, it stays until the new one is prepared, so an unavailable image causes no
@@ -103,7 +103,7 @@ pub(super) fn hand_over(draft: &mut Draft<'_>, service: &Service, status: &Updat
         |new: &Task| new.status.state < TaskState::Assigned && (service.unschedulable_reason(new).is_some() || new.status.error.is_some());
     let crowded = others.into_iter().filter(|(new, _)| finds_no_room(new)).collect();
     ready.append(&mut schedule::fits_instead(draft, slots.tasks(), crowded));
-    if !ready.is_empty() && !admission::awaits_baseline(draft, service) {
+    if !ready.is_empty() {
         let down = slots.iter().filter(|slot| is_down(draft, status, *slot)).count();
         let room = super::parallelism(super::config(service, status)).saturating_sub(down);
         ready.into_iter().take(room).for_each(|(_, old)| draft.stop(old));

@@ -127,6 +127,8 @@ fn scaling_gives_a_version_no_second_probation() {
     }
     bed.broken.insert("db:2".to_owned());
     run_for(&mut bed, 60);
+    assert_eq!(results(&bed), [Succeeded, Succeeded], "a version that has worked and cannot start now gets two minutes");
+    run_for(&mut bed, 300);
     assert_eq!((results(&bed), began(&bed)), (vec![Succeeded, Failed], before));
 }
 
@@ -182,7 +184,7 @@ fn a_dependency_that_a_user_has_stopped_undoes_no_release() {
     run_for(&mut bed, 60);
     assert_eq!(results(&bed), [Succeeded, Succeeded]);
     bed.update(db, |spec| spec.mode = ServiceMode::Replicated { replicas: 1 });
-    run_for(&mut bed, 200);
+    run_for(&mut bed, 450);
     assert_eq!(results(&bed), [Succeeded, Undone], "it still crashes after the outage");
 }
 
