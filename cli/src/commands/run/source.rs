@@ -54,6 +54,12 @@ async fn from_files(client: &Client, run: &Run, mut application: Application, de
     let service = application.service(&name)?.clone();
     application.stack.services.retain(|service| service.spec.name != name);
     deploy_missing(client, run, &application.stack).await?;
+    if !application.stack.values.is_empty() {
+        // A deploy without this service's profile has marked its files for removal. The leader may have removed one
+        // after it was found to exist, and before the mark was cleared.
+        application.stack.services.clear();
+        deploy_missing(client, run, &application.stack).await?;
+    }
     let mut spec = service.spec;
     for attachment in &service.networks {
         let network = client.one::<NetworkView>(&attachment.network).await?.network.id;
