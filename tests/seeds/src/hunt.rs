@@ -12,7 +12,7 @@ use crate::{Config, Simulator};
 
 /// Returns the bug with this name.
 pub(crate) fn bug(name: &str) -> Option<Bug> {
-    Bug::ALL.iter().chain(Bug::LOG).chain(Bug::STANDBY).copied().find(|bug| format!("{bug:?}") == name)
+    Bug::ALL.iter().chain(Bug::LOG).chain(Bug::STANDBY).chain(Bug::RELEASE).copied().find(|bug| format!("{bug:?}") == name)
 }
 
 impl Simulator {
