@@ -32,7 +32,8 @@ const START_TIMEOUT: Duration = Duration::from_secs(60);
 const SURVIVAL: Duration = Duration::from_secs(2);
 const MAX_REQUIRED_LIFE: Duration = Duration::from_secs(15);
 
-/// How long after a crash the routers still report a request that has caused it.
+/// How long after a crash the routers still report a request that has caused it. Their `PathBook` keeps a failure for 30
+/// seconds, and the request may precede the crash by 5.
 const REQUEST_MEMORY: Duration = Duration::from_secs(24);
 
 /// The number of failures with which the earlier version shows that it is no better at a path.

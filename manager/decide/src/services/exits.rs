@@ -47,14 +47,14 @@ pub(crate) fn judgment_of<'s>(draft: &Draft<'_>, service: &'s Service, task: &Ta
     let judgment = service.current_judgment().filter(|judgment| is_open(judgment))?;
     // A change that has found no old task to replace has no update.
     let update = service.update.as_ref().filter(|update| update.target >= judgment.target);
-    let is_own = task.life.ended >= Some(judgment.began) && (update.is_some() || !judgment.fallbacks.is_empty());
+    let follows_change = task.life.ended >= Some(judgment.began) && (update.is_some() || !judgment.fallbacks.is_empty());
     let config = update.and_then(|update| update.config).unwrap_or(service.spec.update);
     // A user who tolerates failures has asked for them to be counted.
     let is_strict = config.failure_action != FailureAction::Continue && config.max_failure_ratio == Ratio(0);
     let has_had_requests = !service.spec.routes.is_empty() && update.is_none_or(|it| it.has_answered || it.state.is_rollback());
     // A comparison with a version that is known to keep exiting would show nothing.
     let can_compare = || judgment.usual_life.is_none() && side_by_side::comparable(draft, service, judgment).is_some();
-    (is_own && is_strict && (has_had_requests || can_compare())).then_some(judgment)
+    (follows_change && is_strict && (has_had_requests || can_compare())).then_some(judgment)
 }
 
 /// Returns the tasks of a service whose exits its judgment weighs, including those that it has dismissed.
