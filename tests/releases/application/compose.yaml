@@ -37,6 +37,8 @@ services:
     <<: *application
     command: python3 app.py site
     x-route: http://web,port=80
+    # The first page stores an order, and the test counts those.
+    x-probe: /health
     deploy: {replicas: 2}
     healthcheck:
       test: [CMD, bash, -c, "exec 3<>/dev/tcp/127.0.0.1/80; printf 'GET /health HTTP/1.0\\r\\n\\r\\n' >&3; grep -q ' 200 ' <&3"]

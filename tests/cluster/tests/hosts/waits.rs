@@ -80,6 +80,7 @@ fn sleeping_services_wake_their_dependencies_and_get_safe_updates() {
     project.write("compose.yaml", &file("serve"));
     project.run_ok(&lab, "m1", "deploy");
     until_health(&lab, "app-api", "sleeping");
+    until_health(&lab, "app-shop", "sleeping");
     assert_eq!(status_of(&lab, "shop.test"), "200");
     let api = lab.running("m1", "app-api")[0]["ID"].clone();
     let visits = lab.shell("m1", "for _ in $(seq 30); do curl -sf -H 'Host: wiki.test' http://127.0.0.1/ || exit; sleep 0.5; done");
