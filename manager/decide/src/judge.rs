@@ -27,6 +27,7 @@ mod results;
 mod signs;
 mod standing;
 mod statistics;
+mod trial;
 mod unscaled;
 
 use std::collections::BTreeSet;
@@ -37,7 +38,7 @@ use cluster_types::{Change, Service, ServiceStep, UpdateState, stack_of};
 
 use self::standing::Standing;
 use crate::base::draft::Draft;
-use crate::services::{admission, exits};
+use crate::services::{exits, witness};
 
 /// How often a failed change is checked for a recovery that no event of its own shows.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(30);
@@ -129,16 +130,16 @@ fn wait(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) {
     }
 }
 
-/// Returns the fault of a change that does not serve yet, but whose first replicas have traffic, or have failed without an
-/// old one beside them.
+/// Returns the fault of a change that does not serve yet, but whose first replicas have traffic, or fail to start.
 fn watch_early(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) -> Option<Fault> {
     let has_exits = exits::left_to_judge(draft, service).iter().any(|task| !exits::is_dismissed(service, judgment, task));
-    let fails_to_start = has_exits || admission::has_unexplained_errors(draft, service);
+    let fails_to_start = has_exits || witness::slow_task(draft, service, judgment).is_some();
     let has_probation = has_traffic(service, judgment) && !probation::length(draft.view, service, judgment).is_zero();
     if !fails_to_start && !has_probation && !probation::is_comparing(judgment) {
         return None;
     }
     let fault = probation::watch(draft, service, judgment)?;
+    let fails_to_start = fails_to_start || judgment.comparison.is_some_and(|comparison| comparison.is_of_start);
     Some(Fault { kind: if fails_to_start { FaultKind::Start } else { fault.kind }, ..fault })
 }
 

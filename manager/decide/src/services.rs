@@ -19,3 +19,4 @@ pub(crate) mod restart;
 pub(crate) mod rollout;
 pub(crate) mod side_by_side;
 pub(crate) mod sidecar;
+pub(crate) mod witness;

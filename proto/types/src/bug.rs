@@ -242,6 +242,8 @@ bugs! {
     EarlierFailuresIgnored,
     /// A return starts an older image on data that a newer one has written.
     WrittenDataIgnored,
+    /// A failed start counts although no container of the earlier version has been started.
+    WitnessSkipped,
 }
 
 thread_local! {

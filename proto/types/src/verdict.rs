@@ -287,7 +287,7 @@ pub enum FaultKind {
     Probation,
     /// Its canaries have failed their analysis.
     Analysis,
-    /// A host or a dependency has ended a job that must not be repeated unasked. The version is not to blame.
+    /// A host or a dependency keeps it from working, or the earlier version fails too. The version is not to blame.
     Interruption,
 }
 
@@ -303,6 +303,9 @@ pub struct Comparison {
     pub until: Timestamp,
     /// Its state.
     pub state: ComparisonState,
+    /// Whether a replica had failed to start before it began. Only then does it show that the version cannot start.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_of_start: bool,
 }
 
 /// The state of a [`Comparison`].

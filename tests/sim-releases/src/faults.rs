@@ -15,12 +15,15 @@ pub(crate) enum Fault {
     DatabaseRestart,
     /// Something outside the cluster fails, which every version needs.
     ExternalOutage,
+    /// Something outside the cluster accepts no new connections. Containers that have theirs keep working.
+    NoNewConnections,
     /// A client keeps sending a request that fails in every version.
     Attack(Request<'static>),
 }
 
 /// The names of the kinds of faults, for the report.
-pub(crate) const WORDS: [&str; 6] = ["reboots", "full disks", "leader changes", "database restarts", "external outages", "attacks"];
+pub(crate) const WORDS: [&str; 7] =
+    ["reboots", "full disks", "leader changes", "database restarts", "external outages", "attacks", "connection limits"];
 
 impl Fault {
     /// Returns the position of its kind in [`WORDS`].
@@ -32,7 +35,13 @@ impl Fault {
             Self::DatabaseRestart => 3,
             Self::ExternalOutage => 4,
             Self::Attack(_) => 5,
+            Self::NoNewConnections => 6,
         }
+    }
+
+    /// Returns whether it is an outage that the cluster cannot see.
+    pub(crate) fn is_external(self) -> bool {
+        matches!(self, Self::ExternalOutage | Self::NoNewConnections)
     }
 }
 
@@ -56,16 +65,21 @@ pub(crate) fn draw(chance: &mut SeededRng, scenario: &Scenario, hosts: usize, be
     }
     let mut episodes = Vec::new();
     for _ in 0..count {
-        let fault = match chance.below(7) {
+        let fault = match chance.below(8) {
             0 => Fault::Reboot(chance.index(hosts)),
             1 => Fault::FullDisk(chance.index(hosts)),
             2 => Fault::LeaderChange,
             3 => Fault::DatabaseRestart,
             4 => Fault::ExternalOutage,
+            5 => Fault::NoNewConnections,
             _ => Fault::Attack(attack(chance)),
         };
         let from = begin.plus(if chance.percent(50) { chance.millis(0..=8_000) } else { chance.millis(0..=60_000) });
-        let length = if matches!(fault, Fault::Attack(_)) { chance.millis(500..=60_000) } else { chance.millis(1_000..=25_000) };
+        let length = match fault {
+            Fault::Attack(_) => chance.millis(500..=60_000),
+            Fault::NoNewConnections if chance.percent(30) => chance.millis(25_000..=300_000),
+            _ => chance.millis(1_000..=25_000),
+        };
         episodes.extend(can_be_told_apart(fault, scenario).then_some(Episode { fault, from, until: from.plus(length) }));
     }
     episodes
@@ -81,5 +95,9 @@ fn attack(chance: &mut SeededRng) -> Request<'static> {
 /// An outage that the cluster cannot see looks like a defect if no comparison is possible, or if it breaks only the
 /// containers that have lived through it.
 fn can_be_told_apart(fault: Fault, scenario: &Scenario) -> bool {
-    fault != Fault::ExternalOutage || !scenario.stops_first() && scenario.resilience != Resilience::StaysDisconnected
+    match fault {
+        Fault::ExternalOutage => !scenario.stops_first() && scenario.resilience != Resilience::StaysDisconnected,
+        Fault::NoNewConnections => !scenario.stops_first(),
+        _ => true,
+    }
 }

@@ -19,6 +19,7 @@ pub(crate) struct Hosts {
     pub(crate) off: BTreeSet<NodeId>,
     pub(crate) full: BTreeSet<NodeId>,
     pub(crate) is_outside_down: bool,
+    pub(crate) is_outside_full: bool,
     processes: BTreeMap<TaskId, (NodeId, Process)>,
     /// The containers that have ended, and whose hosts have yet to report it.
     ended: BTreeMap<TaskId, Cause>,
@@ -58,7 +59,7 @@ impl Hosts {
     /// Sends a request to a task's container.
     pub(crate) fn request(&mut self, task: TaskId, request: Request<'_>, now: Timestamp) -> Reaction {
         let Some((node, process)) = self.processes.get(&task) else { return Reaction::Refuse };
-        let reaction = match process.react(request, self.has_database(now), now) {
+        let reaction = match process.react(request, self.has_database(now) && (process.is_connected || !self.is_outside_full), now) {
             Reaction::Status(200) if self.full.contains(node) => Reaction::Status(500),
             reaction => reaction,
         };
@@ -74,7 +75,8 @@ impl Hosts {
         let mut exited = Vec::new();
         for (task, (_, process)) in self.processes.iter_mut().filter(|(task, _)| Some(**task) != database) {
             let is_loaded = now.since(process.started) >= process.loading.max(Duration::from_millis(300));
-            let misses_database = !has_database && is_loaded;
+            process.is_connected = has_database && is_loaded && (process.is_connected || !self.is_outside_full);
+            let misses_database = is_loaded && !process.is_connected;
             process.is_disconnected |= misses_database && scenario.resilience == Resilience::StaysDisconnected;
             exited.extend((process.exits(now) || misses_database && scenario.resilience == Resilience::Exits).then_some(*task));
         }
@@ -131,6 +133,7 @@ impl Hosts {
         self.has_misread_data |= has_files && image == EARLIER && self.converted.is_some();
         let is_worker = spec.name == WORKER || spec.compose().is_some_and(|options| options.traffic_ports.is_empty());
         let (defect, loading) = if image == RELEASED { (scenario.defect, scenario.loading) } else { (None, Duration::from_millis(300)) };
-        self.processes.insert(task.id, (node, Process { started: now, loading, defect, is_worker, is_disconnected: false }));
+        self.processes
+            .insert(task.id, (node, Process { started: now, loading, defect, is_worker, is_connected: false, is_disconnected: false }));
     }
 }

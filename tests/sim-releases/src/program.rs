@@ -76,6 +76,8 @@ pub(crate) struct Process {
     pub(crate) loading: Duration,
     pub(crate) defect: Option<Defect>,
     pub(crate) is_worker: bool,
+    pub(crate) is_connected: bool,
+    /// Whether it has lost its database for good.
     pub(crate) is_disconnected: bool,
 }
 

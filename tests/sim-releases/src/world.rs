@@ -143,12 +143,13 @@ impl World {
         let active = Vec::from_iter(
             self.episodes.iter().filter(|it| it.from <= now && now < it.until).map(|it| (it.fault, now.since(it.from) < STEP)),
         );
-        (self.hosts.off, self.hosts.full, self.hosts.is_outside_down) = Default::default();
+        (self.hosts.off, self.hosts.full, self.hosts.is_outside_down, self.hosts.is_outside_full) = Default::default();
         for (fault, is_new) in active {
             match fault {
                 Fault::Reboot(host) => self.hosts.cut_power(nodes[host]),
                 Fault::FullDisk(host) => drop(self.hosts.full.insert(nodes[host])),
                 Fault::ExternalOutage => self.hosts.is_outside_down = true,
+                Fault::NoNewConnections => self.hosts.is_outside_full = true,
                 Fault::LeaderChange if is_new => self.leader.elect(now),
                 Fault::DatabaseRestart if is_new => self.hosts.kill_database(),
                 Fault::Attack(request) if self.chance.percent(50) => self.router.accept(request, now),
@@ -221,7 +222,7 @@ impl World {
             self.hosts.converted.is_some() && (is_failed || matches!(defect, Defect::WorkerExitsAfter(_)) && self.runs(WORKER, EARLIER));
         let has_returned = self.runs(WEB, EARLIER) && self.runs(WORKER, EARLIER);
         // A return that meets an outage which the cluster cannot see finds that the earlier version fails too.
-        let has_given_up = state == Some(ReleaseState::UndoFailed) && self.episodes.iter().any(|it| it.fault == Fault::ExternalOutage);
+        let has_given_up = state == Some(ReleaseState::UndoFailed) && self.episodes.iter().any(|it| it.fault.is_external());
         if !is_held && !has_returned && !has_given_up {
             return Err(violation("wrong success", format!("a broken release has stayed as {state:?}: {}", self.verdicts)));
         }

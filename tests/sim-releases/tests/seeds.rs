@@ -31,6 +31,7 @@ fn planted_bugs_are_found() {
         (Bug::OutageBlamed, "wrong undo"),
         (Bug::EarlierFailuresIgnored, "wrong undo"),
         (Bug::WrittenDataIgnored, "data"),
+        (Bug::WitnessSkipped, "wrong undo"),
     ];
     assert_eq!(cases.map(|(bug, _)| bug), Bug::RELEASE);
     SIMULATOR.assert_bugs_violate(&cases, SEEDS_PER_BUG);

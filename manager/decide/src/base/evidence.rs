@@ -160,7 +160,7 @@ impl Evidence {
             is_updating || service.judgment.as_ref().is_some_and(|judgment| judgment.verdict != Verdict::Proven)
         };
         self.replies.retain(|(service, topic), replies| match topic {
-            Topic::Admission(task) => is_open(*service) && view.task(*task).is_some_and(|task| task.should_run()),
+            Topic::Admission(task) => is_open(*service) && view.task(*task).is_some(),
             Topic::Baseline => is_open(*service),
             Topic::Watch | Topic::Replay { .. } | Topic::Changes => replies.last().is_some_and(|last| now.since(last.received) < MAX_AGE),
         });

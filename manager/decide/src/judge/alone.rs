@@ -11,7 +11,7 @@ use cluster_types::evidence::{Answer, PROBE_TIMEOUT, PathReport, ProbeRequest};
 use cluster_types::verdict::{Comparison, ComparisonState, Fault, FaultKind, Judgment, Verdict};
 use cluster_types::{Service, Task, Timestamp, bug};
 
-use super::signs::{Signs, describe, has_broken_request, is_breakdown};
+use super::signs::{Signs, describe, has_answered, is_breakdown, is_provoked};
 use crate::base::draft::Draft;
 use crate::base::evidence::{Observation, Party, Topic};
 use crate::services::admission::{self, START_TIMEOUT};
@@ -56,26 +56,26 @@ impl Case<'_, '_> {
     /// Records that a container has failed after some time, and watches the next one for at least as long.
     fn note_restart(&mut self, draft: &Draft<'_>, life: Duration) {
         let end = draft.now.plus((life + WATCH_MARGIN).max(START_TIMEOUT + WATCH_MARGIN).min(self.probation));
-        self.judgment.comparison =
-            Some(Comparison { since: draft.now, index: draft.view.index(), until: end, state: ComparisonState::Restarted });
+        let (since, index, state) = (draft.now, draft.view.index(), ComparisonState::Restarted);
+        self.judgment.comparison = Some(Comparison { since, index, until: end, state, is_of_start: false });
         if let Verdict::Observing { until, .. } = &mut self.judgment.verdict {
             *until = end.max(*until);
         }
     }
 
     fn crash(&mut self, draft: &Draft<'_>) -> Option<Fault> {
-        // A request that the earlier version never answered may crash that one too.
-        let is_provoked = |crash: &Task| has_broken_request(self.signs, crash, |path| path.before.succeeded == 0);
-        if is_provoked(self.signs.crashes.last()?) == Some(true) {
+        if is_provoked(self.signs, self.signs.crashes.last()?) == Some(true) {
             // The routers forget that request soon.
             self.judgment.dismissed = draft.view.index();
             return None;
         }
-        let mut crashes = self.signs.crashes.iter().filter(|crash| is_provoked(crash) == Some(false));
+        let mut crashes = self.signs.crashes.iter().filter(|crash| is_provoked(self.signs, crash) == Some(false));
         let crash = match (&self.judgment.verdict, self.restarted()) {
             (&Verdict::Observing { since, .. }, Some(restarted)) => {
                 let usual = (restarted.since(since) / 2).max(self.service.spec.update.monitor);
-                let is_repetition = |crash: &Task| crash.life.ended > Some(restarted) && life_of(crash) >= usual;
+                // A container that has ended while it was loading may have met the same outage.
+                let has_worked = |crash: &Task| life_of(crash) >= usual && has_answered(draft, self.service, crash) != Some(false);
+                let is_repetition = |crash: &Task| crash.life.ended > Some(restarted) && has_worked(crash);
                 crashes.find(|crash| is_repetition(crash) || crash.life.ended >= Some(restarted.plus(START_TIMEOUT)))?
             }
             (Verdict::Observing { .. }, None) => {

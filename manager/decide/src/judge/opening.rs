@@ -20,6 +20,9 @@ const MAX_FALLBACKS: usize = 4;
 /// How far back the exits of the earlier version show how long its containers live.
 const EXIT_MEMORY: Duration = Duration::from_secs(600);
 
+/// Exits within this time may have one cause, and do not show that a version keeps exiting.
+const COMMON_CAUSE: Duration = Duration::from_secs(2);
+
 /// How often the earlier version is asked again while the new one answers worse.
 const BASELINE_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -123,7 +126,9 @@ fn usual_life(draft: &Draft<'_>, service: &Service, spec: &ServiceSpec) -> Optio
     let running = tasks.iter().filter(|task| task.status.state == TaskState::Running).filter_map(|task| task.life.ran);
     let longest = *lives.iter().max()?;
     let has_recovered = running.min().is_some_and(|ran| draft.now.since(ran) > 2 * longest);
-    let count = u32::try_from(lives.len()).ok().filter(|count| *count > 1 && !has_recovered)?;
+    let ends = || tasks.iter().filter(|task| life(task).is_some()).filter_map(|task| task.life.ended);
+    let has_recurred = ends().max()?.since(ends().min()?) > COMMON_CAUSE;
+    let count = u32::try_from(lives.len()).ok().filter(|_| has_recurred && !has_recovered)?;
     Some(lives.into_iter().sum::<Duration>() / count)
 }
 
@@ -141,8 +146,7 @@ pub(super) fn measure_baseline(draft: &mut Draft<'_>, service: &Service, judgmen
     }
     let Some(((task, spec), policy)) = old.zip(policy) else { return };
     let is_refused = |task: &Task| {
-        let replies = admission::replies(draft, service, Topic::Admission(task.id)).unwrap_or_default();
-        replies.last().and_then(|last| last.answer()).is_some_and(|answer| Some(answer.quality()) < judgment.baseline.map(Answer::quality))
+        admission::last_answer(draft, service, task).is_some_and(|answer| Some(answer.quality()) < judgment.baseline.map(Answer::quality))
     };
     let is_outdated =
         |received| draft.now.since(received) >= BASELINE_INTERVAL && view.tasks_of_service(service.id).any(|it| is_refused(it));
@@ -183,7 +187,7 @@ fn is_credible(known: Option<Answer>, answer: Answer) -> bool {
 /// left to prove, so it continues the probation of its fallback, if that had one.
 pub(super) fn note_success(draft: &Draft<'_>, service: &Service, judgment: &mut Judgment) {
     let running = draft.view.tasks_of_service(service.id).filter(|task| task.should_run() && task.status.state == TaskState::Running);
-    let answers = running.filter_map(|task| admission::replies(draft, service, Topic::Admission(task.id))?.last()?.answer());
+    let answers = running.filter_map(|task| admission::last_answer(draft, service, task));
     // A version that is not probed may have stopped speaking HTTP.
     let known = judgment.baseline.filter(|_| admission::request(&service.spec).is_some());
     judgment.baseline = answers.filter(|answer| is_credible(known, *answer)).max_by_key(|answer| answer.quality()).or(known);

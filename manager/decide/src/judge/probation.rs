@@ -8,7 +8,7 @@ use std::time::Duration;
 use cluster_state::View;
 use cluster_types::privileges::DASHBOARD_STACK;
 use cluster_types::verdict::{ComparisonState, DEFAULT_PROBATION, Fault, FaultKind, Judgment};
-use cluster_types::{Lifecycle, Service, bug, stack_of};
+use cluster_types::{Lifecycle, Service, Timestamp, bug, stack_of};
 
 use super::signs::{Signs, stopped_for_good};
 use super::{alone, comparison};
@@ -16,7 +16,7 @@ use crate::base::draft::Draft;
 use crate::queries::{lifecycle, releases};
 use crate::services::{blame, exits, explain, side_by_side};
 
-/// The pause between two comparisons.
+/// The pause between two comparisons. It grows while a change stays that fails like the earlier version.
 const COMPARISON_PAUSE: Duration = Duration::from_secs(15);
 
 /// Returns whether a failure of a change could be undone.
@@ -63,8 +63,13 @@ pub(super) fn watch(draft: &mut Draft<'_>, service: &Service, judgment: &mut Jud
     };
     // The earlier version could not start during an outage.
     let recovered = blame::latest_outage(draft, service).map(|outage| outage.ended);
-    match ended.map(|ended| ended.plus(COMPARISON_PAUSE)).max(recovered).filter(|at| *at > draft.now) {
+    let pause = |ended: Timestamp| match judgment.stays {
+        true => (ended.since(judgment.began) / 4).clamp(COMPARISON_PAUSE, DEFAULT_PROBATION),
+        false => COMPARISON_PAUSE,
+    };
+    match ended.map(|ended| ended.plus(pause(ended))).max(recovered).filter(|at| *at > draft.now) {
         Some(at) => draft.judge_at(at, service.id),
+        None if signs.awaits_routers => {}
         None => comparison::begin(draft, service, judgment, earlier, &signs),
     }
     None

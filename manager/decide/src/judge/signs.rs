@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::evidence::{Answer, Diversion, PathReport, Quality, TrafficQuery};
-use cluster_types::verdict::{Judgment, Verdict};
+use cluster_types::evidence::{Answer, Diversion, PathReport, ProbeRequest, Quality, TrafficQuery};
+use cluster_types::verdict::Judgment;
 use cluster_types::{NodeState, Service, Task, TaskState, Timestamp, bug};
 
 use crate::base::draft::Draft;
@@ -13,7 +13,8 @@ use crate::base::plan::WATCH_PERIOD;
 use crate::networking::canary_share::first_revision;
 use crate::services::admission::{self, Admission, START_TIMEOUT};
 use crate::services::blame::{self, Blame};
-use crate::services::exits::is_crash;
+use crate::services::exits::{is_crash, is_own, life_of};
+use crate::services::witness;
 
 /// The time between two probes of a quiet site, and between two after one has failed.
 const WATCH_INTERVAL: Duration = Duration::from_secs(5);
@@ -26,6 +27,12 @@ const SUSPECT_SHARE: f64 = 0.01;
 /// How long after a crash the routers' reports show the requests that it has broken off.
 const REPORT_LAG: Duration = Duration::from_secs(1);
 
+/// How long a container counts as starting if no probe can show that it works.
+pub(super) const UNPROBED_START: Duration = Duration::from_secs(15);
+
+/// Two starts within this time meet the same conditions.
+pub(super) const START_WINDOW: Duration = Duration::from_secs(5);
+
 /// What is wrong with a version.
 #[derive(Debug, Default)]
 pub(super) struct Signs<'v> {
@@ -33,8 +40,12 @@ pub(super) struct Signs<'v> {
     pub(super) crashes: Vec<&'v Arc<Task>>,
     /// A replica whose health check fails.
     pub(super) unhealthy: Option<&'v Arc<Task>>,
-    /// Whether replicas get no traffic, because they have only answered with errors.
-    is_refused: bool,
+    /// A new replica that may not become ready in time.
+    pub(super) slow: Option<&'v Arc<Task>>,
+    /// Whether there is such a replica, or one has just exited before it has worked.
+    pub(super) fails_to_start: bool,
+    /// Whether that depends on the routers' next reports.
+    pub(super) awaits_routers: bool,
     /// The latest probes, as long as they have all failed.
     pub(super) failed_probes: Vec<Observation>,
     /// The paths whose requests fail more often than before.
@@ -56,10 +67,8 @@ impl<'v> Signs<'v> {
         diversion: Option<Diversion>,
     ) -> Self {
         let (view, mut signs, mut unproven) = (draft.view, Self::default(), Vec::new());
-        let is_own = |task: &&Arc<Task>| view.spec_of(task).is_some_and(|spec| spec.template() == service.spec.template());
-        for task in
-            view.tasks_of_service(service.id).filter(|task| task.should_run() || task.life.ended_at > judgment.dismissed).filter(is_own)
-        {
+        let recent = view.tasks_of_service(service.id).filter(|task| task.should_run() || task.life.ended_at > judgment.dismissed);
+        for task in recent.filter(|task| is_own(view, service, task)) {
             if task.life.ended_at > judgment.dismissed && is_crash(service, judgment, task) {
                 signs.crashes.extend((blame::of_exit(draft, service, task) == Blame::Version).then_some(task));
             } else if task.should_run() && has_worked(draft, service, judgment, task) {
@@ -72,18 +81,22 @@ impl<'v> Signs<'v> {
         signs.crashes.sort_by_key(|task| (task.life.ended_at, task.id));
         signs.replicas.sort_by_key(|task| (task.life.ran, task.id));
         signs.unhealthy = signs.replicas.iter().copied().find(|task| task.status.is_unhealthy());
-        signs.is_refused = admission::has_unexplained_errors(draft, service);
+        signs.slow = witness::slow_task(draft, service, judgment);
         if draft.measurements.evidence.is_some() && !service.spec.mode.is_job() {
             // Any version fails requests during an outage.
             let since = blame::latest_outage(draft, service).map_or(since, |outage| outage.ended.max(since));
             signs.add_probes(draft, service, since);
             signs.add_traffic(draft, service, judgment, since, diversion);
         }
+        let recent = signs.crashes.iter().filter(|crash| crash.life.ended >= Some(draft.now.minus(START_WINDOW)));
+        let starts = Vec::from_iter(recent.filter(|crash| is_failed_start(draft, service, crash)).map(|crash| is_provoked(&signs, crash)));
+        signs.fails_to_start = signs.slow.is_some() || starts.contains(&Some(false));
+        signs.awaits_routers = !signs.fails_to_start && starts.contains(&None);
         signs
     }
 
     pub(super) fn are_absent(&self) -> bool {
-        self.crashes.is_empty() && self.unhealthy.is_none() && !self.is_refused && self.failed_probes.is_empty() && self.paths.is_empty()
+        self.crashes.is_empty() && self.unhealthy.is_none() && self.slow.is_none() && self.failed_probes.is_empty() && self.paths.is_empty()
     }
 
     /// Returns whether the version has answered any request lately, which one that hangs has not.
@@ -96,8 +109,7 @@ impl<'v> Signs<'v> {
 
     /// Probes the replicas in turn. One that has failed is asked again.
     fn add_probes(&mut self, draft: &mut Draft<'_>, service: &Service, since: Timestamp) {
-        let may_sleep = service.spec.starts_on_request() || service.spec.task.container.sleep_after().is_some();
-        let Some((request, required)) = admission::request(&service.spec).zip(expected(service)).filter(|_| !may_sleep) else { return };
+        let Some((request, required)) = watch_request(service) else { return };
         let replies = admission::replies(draft, service, Topic::Watch).unwrap_or_default();
         let since = self.replicas.first().and_then(|oldest| oldest.life.ran).map_or(since, |at| at.max(since));
         let has_failed = |reply: &&Observation| reply.asked >= since && reply.answer().is_some_and(|answer| answer.quality() < required);
@@ -133,6 +145,23 @@ pub(super) fn expected(service: &Service) -> Option<Quality> {
     Some(admission::required(service)).filter(|required| *required >= Quality::ServerError).map(|it| it.max(Quality::ClientError))
 }
 
+/// Returns the request with which the replicas are watched, and the worst answer that they may give.
+fn watch_request(service: &Service) -> Option<(ProbeRequest, Quality)> {
+    let may_sleep = service.spec.starts_on_request() || service.spec.task.container.sleep_after().is_some();
+    admission::request(&service.spec).zip(expected(service)).filter(|_| !may_sleep)
+}
+
+/// Returns whether a task has answered its probe well, or `None` if the service's tasks are not probed.
+pub(super) fn has_answered(draft: &Draft<'_>, service: &Service, task: &Task) -> Option<bool> {
+    let (_, required) = watch_request(service).filter(|_| draft.measurements.evidence.is_some())?;
+    Some(admission::last_answer(draft, service, task).is_some_and(|answer| answer.quality() >= required))
+}
+
+/// Returns whether a task has exited before it has worked.
+pub(super) fn is_failed_start(draft: &Draft<'_>, service: &Service, crash: &Task) -> bool {
+    !has_answered(draft, service, crash).unwrap_or(life_of(crash) > UNPROBED_START)
+}
+
 /// Asks the routers to keep reporting the requests of a service, and returns their latest reports.
 pub(super) fn watch_traffic(
     draft: &mut Draft<'_>,
@@ -163,7 +192,7 @@ fn has_worked(draft: &mut Draft<'_>, service: &Service, judgment: &Judgment, tas
         task.node.and_then(|node| draft.node(node)).is_some_and(|it| it.status.state == NodeState::Ready && !draft.is_unfit(it.id));
     let Some(ran) = task.life.ran.filter(|_| task.status.state == TaskState::Running && is_fit) else { return false };
     let has_had_its_time =
-        matches!(judgment.verdict, Verdict::Observing { since, .. } if ran <= since) || draft.now.since(ran) >= START_TIMEOUT;
+        witness::has_served(judgment, task) || draft.now.since(ran) >= START_TIMEOUT && !witness::is_needed(draft, service);
     let since = match blame::outage_during(draft, service, task) {
         Some(outage) if outage.ended > draft.now => {
             draft.judge_at(outage.ended, service.id);
@@ -207,6 +236,11 @@ pub(super) fn has_broken_request(signs: &Signs<'_>, crash: &Task, counts: impl F
     let traffic = signs.traffic.as_ref()?;
     let is_near = |path: &PathReport| path.broken_ago.is_some_and(|ago| traffic.at.minus(ago).plus(5 * REPORT_LAG) >= ended);
     (traffic.at >= ended.plus(REPORT_LAG)).then(|| traffic.paths.iter().any(|path| is_near(path) && counts(path)))
+}
+
+/// Like [`has_broken_request`], for the requests that the earlier version never answered. They may crash that one too.
+pub(super) fn is_provoked(signs: &Signs<'_>, crash: &Task) -> Option<bool> {
+    has_broken_request(signs, crash, |path| path.before.succeeded == 0)
 }
 
 /// Returns whether an answer shows that a replica is broken. One that is merely overloaded still answers others.

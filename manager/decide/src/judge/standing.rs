@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_types::evidence::Quality;
-use cluster_types::verdict::{Fault, FaultKind, Judgment};
+use cluster_types::verdict::{ComparisonState, Fault, FaultKind, Judgment};
 use cluster_types::{
     Cause, Lifecycle, RolloutOutcome, RolloutReport, RolloutScope, Service, ServiceSpec, Task, TaskState, Timestamp, UpdateCause, Version,
 };
@@ -17,7 +17,7 @@ use crate::queries::lifecycle;
 use crate::services::admission::{self, Admission, START_TIMEOUT};
 use crate::services::blame::{self, Blame};
 use crate::services::rollout::failures::SCHEDULING_TIMEOUT;
-use crate::services::{exits, explain};
+use crate::services::{exits, explain, witness};
 
 /// How long a job that may never exit must run before nothing waits for it any more.
 const BACKGROUND_PERIOD: Duration = Duration::from_secs(10);
@@ -57,7 +57,7 @@ pub(super) fn of_judgment(draft: &mut Draft<'_>, service: &Service, judgment: &J
     };
     let check = Check { service, judgment: Some(judgment), began: judgment.began.or_long_ago(draft.now) };
     match check.run(draft, scope).1 {
-        Standing::Waiting => check.of_dismissed_exits(draft, judgment),
+        Standing::Waiting => check.of_unexplained_failures(draft, judgment).map_or(Standing::Waiting, Standing::Failed),
         standing => standing,
     }
 }
@@ -103,15 +103,31 @@ impl Check<'_> {
         (report, standing)
     }
 
-    /// Tells the user after some time that tasks keep exiting as those of any version would.
-    fn of_dismissed_exits(&self, draft: &mut Draft<'_>, judgment: &Judgment) -> Standing {
-        let dismissed = exits::left_to_judge(draft, self.service).into_iter().filter(|it| exits::is_dismissed(self.service, judgment, it));
-        let deadline = self.began.plus(admission::start_timeout(self.service));
-        let Some(task) = dismissed.filter(|task| task.life.ended >= Some(deadline)).max_by_key(|task| task.life.ended_at) else {
-            return Standing::Waiting;
+    /// Tells the user after some time that tasks keep failing, although nothing shows that their version is the cause.
+    fn of_unexplained_failures(&self, draft: &mut Draft<'_>, judgment: &Judgment) -> Option<Fault> {
+        let (service, deadline) = (self.service, self.began.plus(admission::start_timeout(self.service)));
+        let state = judgment.comparison.map(|comparison| comparison.state);
+        let dismissed = exits::left_to_judge(draft, service).into_iter().filter(|it| exits::is_dismissed(service, judgment, it));
+        let fault = match dismissed.filter(|task| task.life.ended >= Some(deadline)).max_by_key(|task| task.life.ended_at) {
+            Some(task) => explain::exit_fault(draft, service, task, FaultKind::Interruption),
+            None if draft.now < deadline || state.is_none_or(|state| state == ComparisonState::Running) => return None,
+            None => {
+                let task = witness::slow_task(draft, service, judgment).filter(|task| self.is_repeated(draft, task))?;
+                let (reason, output) = (explain::stuck(draft, service, task, "not ready"), admission::last_output(draft, service, task));
+                Fault { kind: FaultKind::Interruption, reason, output }
+            }
         };
-        let fault = explain::exit_fault(draft, self.service, task, FaultKind::Interruption);
-        Standing::Failed(Fault { reason: shortened(&format!("{}, as the previous version would", fault.reason)), ..fault })
+        let remark = match state {
+            Some(ComparisonState::EarlierFailed) => "and a new container of the previous version fails too",
+            _ => "and nothing shows that the previous version would do better",
+        };
+        Some(Fault { reason: shortened(&format!("{}, {remark}", fault.reason)), ..fault })
+    }
+
+    /// Returns whether a task follows one of the same change that has run and was given up.
+    fn is_repeated(&self, draft: &Draft<'_>, task: &Task) -> bool {
+        let was_given_up = |it: &Task| it.life.ran.is_some() && it.life.ended.is_none() && !it.should_run() && self.is_current(draft, it);
+        draft.view.tasks_of_slot(task.service, task.slot).any(|it| it.replica() == task.replica() && was_given_up(it))
     }
 
     fn of_failed_run(&self, draft: &Draft<'_>, report: &RolloutReport, last: Option<(&Task, &Blame)>) -> Standing {
@@ -273,6 +289,8 @@ impl Check<'_> {
                 // A new leader has not seen the answers of the old tasks.
                 Admission::Refused { answer, .. } if is_interrupted => failing = Some((task, answer)),
                 Admission::Pending => return Standing::Waiting,
+                // A comparison will show whether the version can answer.
+                Admission::Refused { .. } if witness::is_needed(draft, self.service) => return Standing::Waiting,
                 Admission::Passed(_) | Admission::Refused { .. } => return Standing::Serving,
             }
         }

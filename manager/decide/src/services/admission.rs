@@ -12,7 +12,7 @@ use cluster_types::route::{AppProtocol, Middleware};
 use cluster_types::verdict::ProbePath;
 use cluster_types::{NetworkMode, Protocol, Route, Scheme, Service, ServiceSpec, Task, Timestamp, bug};
 
-use super::{blame, exits, side_by_side};
+use super::{blame, witness};
 use crate::base::draft::Draft;
 use crate::base::evidence::{Inquiry, Observation, Topic};
 use crate::storage::writers::{is_built, is_deployed_database, is_engine_data};
@@ -190,54 +190,62 @@ fn is_shared_error(draft: &Draft<'_>, service: &Service, reply: &Observation) ->
 /// Returns whether a task has answered with errors for so long that the earlier version has been asked meanwhile.
 fn has_steady_errors(draft: &Draft<'_>, service: &Service, task: &Task) -> bool {
     let replies = replies(draft, service, Topic::Admission(task.id)).unwrap_or_default();
-    // A change that was interrupted has had its time to start.
-    let is_late = service.current_judgment().is_some_and(|judgment| judgment.stays) && task.service == service.id;
-    let is_error = |answer: Answer| answer.quality() < required(service) && (is_late || !answer.may_be_starting());
+    let is_error = |answer: Answer| answer.quality() < required(service) && !answer.may_be_starting();
     replies.iter().rev().take_while(|reply| reply.answer().is_some_and(is_error)).count() >= STEADY_ANSWERS
 }
 
-/// Returns whether no old task shows that the earlier version answers well now, although a comparison could.
-fn needs_witness(draft: &Draft<'_>, service: &Service) -> bool {
-    let Some(judgment) = service.current_judgment().filter(|it| exits::is_open(it) && !it.verdict.serves()) else { return false };
-    let is_old = |task: &Task| draft.spec_of(task).is_some_and(|spec| spec.template() != service.spec.template());
-    let has_witness = draft.view.tasks_of_service(service.id).any(|task| task.should_run() && task.status.is_serving() && is_old(task));
-    // Old tasks that fail too may only have lost their connections in an outage.
-    let last = replies(draft, service, Topic::Baseline).and_then(|replies| replies.last()?.answer());
-    let is_working = last.is_none_or(|answer| answer.quality() >= required(service));
-    !(has_witness && is_working) && side_by_side::comparable(draft, service, judgment).is_some()
+/// Returns the last answer of a task to the probes that admit it.
+pub(crate) fn last_answer(draft: &Draft<'_>, service: &Service, task: &Task) -> Option<Answer> {
+    replies(draft, service, Topic::Admission(task.id))?.last()?.answer()
 }
 
-/// Returns whether new tasks answer with errors that only a comparison can attribute to their version.
-pub(crate) fn has_unexplained_errors(draft: &Draft<'_>, service: &Service) -> bool {
-    let mut running = draft.view.tasks_of_service(service.id).filter(|task| task.should_run() && task.status.is_serving());
-    running.any(|task| has_steady_errors(draft, service, task)) && needs_witness(draft, service)
+/// Returns whether that answer was not good enough.
+pub(crate) fn is_refused(draft: &Draft<'_>, service: &Service, task: &Task) -> bool {
+    last_answer(draft, service, task).is_some_and(|answer| answer.quality() < required(service))
+}
+
+/// Returns how long a running task may take to become ready.
+pub(crate) fn time_limit(draft: &Draft<'_>, service: &Service, task: &Task) -> Duration {
+    let limit = match task.status.is_unhealthy() {
+        // A database may have to recover its data, and starting its earlier version is the greater risk.
+        true if is_deployed_database(draft.view, &service.spec) => return START_TIMEOUT,
+        true => ERROR_TIMEOUT,
+        false if task.status.is_serving() && has_steady_errors(draft, service, task) => ERROR_TIMEOUT,
+        false => Duration::MAX,
+    };
+    limit.min(start_timeout(service))
 }
 
 /// Returns why a running task has failed to become ready in time, with the output that shows it. `admission` is the
-/// result of its probes, if it has any. The time does not run while a dependency is down, and a task that has run during
-/// such an outage is stopped instead, so that a new one shows whether the version works.
+/// result of its probes, if it has any.
 pub(crate) fn overdue(draft: &mut Draft<'_>, service: &Service, task: &Task, admission: Option<&Admission>) -> Option<(String, String)> {
     let check_output = || task.status.health.as_ref().map(|health| health.output.clone()).unwrap_or_default();
-    let (timeout, condition, output) = match admission {
-        // A database may have to recover its data, and starting its earlier version is the greater risk.
-        _ if task.status.is_unhealthy() && is_deployed_database(draft.view, &service.spec) => {
-            (START_TIMEOUT, "unhealthy".to_owned(), check_output())
-        }
-        _ if task.status.is_unhealthy() => (ERROR_TIMEOUT, "unhealthy".to_owned(), check_output()),
-        _ if !task.status.is_serving() => (start_timeout(service), "not ready".to_owned(), check_output()),
-        Some(Admission::Refused { answer, output }) => {
-            let is_error = has_steady_errors(draft, service, task) && !(task.service == service.id && needs_witness(draft, service));
-            let timeout = if is_error { ERROR_TIMEOUT } else { start_timeout(service) };
-            (timeout, describe_refusal(service, *answer), output.clone())
-        }
+    let (condition, output) = match admission {
+        _ if task.status.is_unhealthy() => ("unhealthy".to_owned(), check_output()),
+        _ if !task.status.is_serving() => ("not ready".to_owned(), check_output()),
+        Some(Admission::Refused { answer, output }) => (describe_refusal(service, *answer), output.clone()),
         Some(Admission::Passed(_) | Admission::Pending) | None => return None,
     };
-    let is_late = is_past(draft, service, task, timeout);
-    if is_late && blame::outage_during(draft, service, task).is_some() {
+    let limit = time_limit(draft, service, task);
+    (is_past(draft, service, task, limit) && counts_as_failure(draft, service, task)).then_some((condition, output))
+}
+
+/// Like [`overdue`], for a task that does not listen on a port.
+pub(crate) fn overdue_port(draft: &mut Draft<'_>, service: &Service, task: &Task, port: u16) -> Option<(String, String)> {
+    let limit = start_timeout(service);
+    let condition = format!("not listening on its port {port} after {} s", limit.as_secs());
+    (is_past(draft, service, task, limit) && counts_as_failure(draft, service, task)).then_some((condition, String::new()))
+}
+
+/// Returns whether a task whose time is up has failed its version. If an outage may be the cause, it is stopped instead, so
+/// that a new one is tried.
+pub(crate) fn counts_as_failure(draft: &mut Draft<'_>, service: &Service, task: &Task) -> bool {
+    let is_doubtful =
+        blame::outage_during(draft, service, task).is_some() || task.service == service.id && witness::is_needed(draft, service);
+    if is_doubtful {
         draft.stop(task);
-        return None;
     }
-    is_late.then_some((condition, output))
+    !is_doubtful
 }
 
 /// Returns whether a task has run for a time while its dependencies were up and its node was connected.
@@ -261,11 +269,16 @@ pub(crate) fn start_timeout(service: &Service) -> Duration {
     if deadline == cluster_types::UpdateConfig::default().progress_deadline { START_TIMEOUT } else { deadline }
 }
 
+/// Returns what to add to the description of a refused answer to the probe.
+pub(crate) fn hint(service: &Service, answer: Answer) -> &'static str {
+    let may_be_intended = answer.quality() == Quality::ClientError && !has_own_path(&service.spec);
+    if may_be_intended { " (if that is intended, name another path in x-probe)" } else { "" }
+}
+
 fn describe_refusal(service: &Service, answer: Answer) -> String {
     let request = request(&service.spec);
     let path = request.as_ref().map_or("/", ProbeRequest::path);
-    let may_be_intended = answer.quality() == Quality::ClientError && !has_own_path(&service.spec);
-    let hint = if may_be_intended { " (if that is intended, name another path in x-probe)" } else { "" };
+    let hint = hint(service, answer);
     match service.judgment.as_ref().and_then(|judgment| judgment.baseline).filter(|baseline| baseline.quality() > Quality::Absent) {
         Some(baseline) => format!("answering GET {path} with {answer}, where the previous version gave {baseline}{hint}"),
         None => format!("answering GET {path} with {answer}"),

@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
+use cluster_types::verdict::Judgment;
 use cluster_types::{Cause, NodeState, Service, ServiceSpec, Task, TaskState, Timestamp, bug, stack_of};
 
 use crate::base::constraint;
@@ -144,6 +145,12 @@ fn dependencies<'v>(view: &'v View, service: &Service) -> Vec<&'v Arc<Service>> 
         other.id != service.id && !other.spec.mode.is_job() && !is_switched_off(other, service) && !is_seed
     };
     names.iter().filter_map(|name| view.service_by_name(name)).filter(is_needed).collect()
+}
+
+/// Returns whether the release of a judgment has also changed something that the service needs.
+pub(crate) fn has_changed_dependency(view: &View, service: &Service, judgment: &Judgment) -> bool {
+    let is_changed = |other: &&Arc<Service>| other.judgment.as_ref().is_some_and(|other| other.release == judgment.release);
+    judgment.release.is_some() && dependencies(view, service).iter().any(is_changed)
 }
 
 /// Returns whether a version must work without a dependency that is scaled to zero. It need not if a user has stopped the

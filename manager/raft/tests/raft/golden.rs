@@ -496,7 +496,13 @@ fn verdicts_and_the_facts_behind_them_are_stored_with_format_28() {
         baseline: Some(Answer::Status(200)),
         usual_life: Some(Duration::from_secs(60)),
         dismissed: Version(10),
-        comparison: Some(Comparison { since: Timestamp(5), index: Version(11), until: Timestamp(6), state: ComparisonState::Running }),
+        comparison: Some(Comparison {
+            since: Timestamp(5),
+            index: Version(11),
+            until: Timestamp(6),
+            state: ComparisonState::Running,
+            is_of_start: true,
+        }),
         stays: true,
         left: Some(LeftVersion { version: Version(8), has_served: true, fault: Some(faults[1].clone()) }),
     };

@@ -84,7 +84,7 @@ fn a_broken_backend_is_undone_although_it_has_no_route_and_no_usual_port() {
             write_backend(&project, release, status, &services);
             let deployed = project.try_run(&lab, "m1", "deploy");
             assert_eq!(deployed.code, code, "{deployed:?}");
-            assert_eq!(deployed.err.contains("with status 500, where the previous version gave status 200"), code == 8, "{deployed:?}");
+            assert_eq!(deployed.err.contains("status 500, while the previous version gives status 200"), code == 8, "{deployed:?}");
         }
     }
 }
@@ -223,4 +223,46 @@ fn a_release_that_fails_like_its_predecessor_succeeds_only_when_it_answers() {
     assert!(deployed.code == 7 && deployed.err.contains("the previous version fails too"), "{deployed:?}");
     set_outside(&lab, 200);
     lab.until("it succeeds", || (results(&lab, "m1", "shop") == ["succeeded", "succeeded"]).then_some(()));
+}
+
+/// Deploys two replicas that run a script at their start if the status in `/outside/status` is not 200.
+fn deploy_client(lab: &Lab, project: &Project, release: u8, script: &str) -> cluster_lab::CommandOutput {
+    project.write("start", &format!("#!/bin/sh\ngrep -q 200 /outside/status || {{ {script}; }}\nexec serve\n"));
+    project.write("index.cgi", "#!/bin/sh\n[ ! -e /www/unconnected ] || echo Status: 500 Unconnected\necho\n");
+    let files = "COPY --chmod=755 start /\nCOPY --chmod=755 index.cgi /www/cgi-bin/";
+    project.write("Dockerfile", &format!("FROM web\n{files}\nRUN echo {release} >/www/version\nENTRYPOINT [\"/start\"]\n"));
+    let mounts = format!("['{}:/outside:ro']", lab.directory().join("outside").display());
+    let update = "deploy: {replicas: 2}, x-update-progress-deadline: 10s";
+    project.write("compose.yaml", &format!("services:\n  site: {{build: ., x-route: 'http://shop.test', volumes: {mounts}, {update}}}\n"));
+    project.try_run(lab, "m1", "deploy")
+}
+
+fn an_outage_that_only_new_containers_meet_undoes_nothing(script: &str) {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "shop");
+    set_outside(&lab, 200);
+    assert_eq!(deploy_client(&lab, &project, 1, script).code, 0);
+    set_outside(&lab, 500);
+    let deployed = deploy_client(&lab, &project, 2, script);
+    assert!(deployed.code == 7 && deployed.err.contains("previous version"), "{deployed:?}");
+    set_outside(&lab, 200);
+    lab.until("it succeeds", || {
+        assert_eq!(status_of(&lab, "GET", "index.cgi"), "200");
+        (results(&lab, "m1", "shop") == ["succeeded", "succeeded"]).then_some(())
+    });
+}
+
+#[test]
+fn containers_that_exit_for_lack_of_a_connection_undo_nothing() {
+    an_outage_that_only_new_containers_meet_undoes_nothing("exit 1");
+}
+
+#[test]
+fn containers_that_wait_forever_for_a_connection_undo_nothing() {
+    an_outage_that_only_new_containers_meet_undoes_nothing("exec sleep 999");
+}
+
+#[test]
+fn containers_that_serve_errors_for_lack_of_a_connection_undo_nothing() {
+    an_outage_that_only_new_containers_meet_undoes_nothing("touch /www/unconnected");
 }

@@ -10,7 +10,7 @@ use cluster_types::{FailureAction, NodeState, Service, Task, TaskState, UpdateCo
 use super::probation;
 use super::slot_states::UpdateSlotStates;
 use crate::base::draft::Draft;
-use crate::services::{blame, explain};
+use crate::services::{admission, blame, explain};
 
 /// How long a task may lack a node before that is a failure.
 pub(crate) const SCHEDULING_TIMEOUT: Duration = Duration::from_secs(10);
@@ -83,6 +83,12 @@ fn stall(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status:
     };
     if deadline > draft.now {
         draft.wake(deadline, service.id);
+        return None;
+    }
+    if task.status.state == TaskState::Running
+        && probation::applies_to(&service.spec)
+        && !admission::counts_as_failure(draft, service, task)
+    {
         return None;
     }
     let reason = explain::stall(draft, service, task, draft.now.since(status.progressed));

@@ -160,13 +160,17 @@ pub(super) fn after_early_probe(draft: &mut Draft<'_>, task: &Task, config: Upda
     Some(Probation::Monitored)
 }
 
-/// Returns a target port whose clients `old` serves and `new` would refuse. An older node reports only whether a
-/// container listens on any of its ports.
 fn closed_port(draft: &Draft<'_>, old: &Task, new: &Task) -> Option<u16> {
+    lost_port((old, draft.spec_of(old)?), (new, draft.spec_of(new)?))
+}
+
+/// Returns a target port whose clients `old` serves and `new` would refuse, under their specs. An older node reports only
+/// whether a container listens on any of its ports.
+pub(crate) fn lost_port((old, old_spec): (&Task, &ServiceSpec), (new, spec): (&Task, &ServiceSpec)) -> Option<u16> {
     let (before, unknown) = (old.status.container.as_ref().filter(|it| it.is_listening)?, ContainerStatus::default());
-    let (after, spec) = (new.status.container.as_ref().unwrap_or(&unknown), draft.spec_of(new)?);
+    let after = new.status.container.as_ref().unwrap_or(&unknown);
     let (watched, targets) = (&spec.compose()?.traffic_ports, Targets::of(spec));
-    let earlier = targets.as_in(draft.spec_of(old)?);
+    let earlier = targets.as_in(old_spec);
     let served = earlier.tcp_ports().zip(targets.tcp_ports()).filter(|(from, _)| before.listening_ports.contains(from));
     let closed = served.map(|(_, to)| to).find(|port| watched.contains(port) && !after.listening_ports.contains(port));
     if after.is_listening { closed.filter(|_| !after.listening_ports.is_empty()) } else { closed.or(watched.first().copied()) }
@@ -179,11 +183,7 @@ pub(super) fn failure(draft: &mut Draft<'_>, service: &Service, task: &Task, pro
     }
     match probation {
         _ if task.status.state != TaskState::Running => None,
-        Some(Probation::Closed(port)) => {
-            let timeout = admission::start_timeout(service);
-            let condition = format!("not listening on its port {port} after {} s", timeout.as_secs());
-            admission::is_past(draft, service, task, timeout).then_some((condition, String::new()))
-        }
+        Some(Probation::Closed(port)) => admission::overdue_port(draft, service, task, *port),
         Some(Probation::Unanswered(admission)) => admission::overdue(draft, service, task, Some(admission)),
         Some(Probation::Monitored) | None => admission::overdue(draft, service, task, None),
     }

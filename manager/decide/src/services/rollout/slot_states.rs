@@ -27,6 +27,9 @@ use crate::services::exits;
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 const EXCUSED_RETRY_DELAY: Duration = Duration::from_secs(3);
 
+/// The longest wait between the attempts that the judge weighs. Until then, it is a tenth of the update's age.
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
+
 /// How long the judge may need to begin a comparison after a crash.
 const SUSPICION_LAG: Duration = Duration::from_secs(3);
 
@@ -319,8 +322,8 @@ impl<'a> UpdateSlotStates<'a> {
     /// Records a slot's first failure if it has not been counted. Returns whether the slot has any
     /// failure since the update started or resumed.
     ///
-    /// With a release policy, a slot whose old task still serves gets a second attempt. That costs no request, and
-    /// tells a broken version from a bad host or a moment's outage.
+    /// With a release policy, a slot whose old task still serves is tried again, which costs no request. That goes on
+    /// until the judge has a verdict. If it cannot compare the versions, the second exit counts.
     fn count_failures(&mut self, draft: &mut Draft<'_>, staleness: &mut Staleness, slot: Slot<'_>) -> bool {
         let mut has_second_attempt = probation::applies_to(&self.service.spec);
         let (mut first, mut is_tolerated) = (true, false);
@@ -333,12 +336,16 @@ impl<'a> UpdateSlotStates<'a> {
             }
             let is_beside_old = serving_predecessor(draft, staleness, slot, task).is_some();
             let blame = blame::of_exit(draft, self.service, task);
-            if let Some(judgment) = exits::judgment_of(draft, self.service, task).filter(|_| blame == Blame::Version) {
+            let judgment = exits::judgment_of(draft, self.service, task).filter(|_| blame == Blame::Version);
+            if let Some(judgment) = judgment.filter(|_| !is_beside_old) {
                 is_tolerated |= self.await_judge(draft, judgment, task);
                 continue;
             }
             self.doubtful.extend((is_beside_old && !matches!(blame, Blame::Circumstances(_))).then(|| slot.key()));
             let delay = match blame {
+                Blame::Version if judgment.is_some() => {
+                    Some((task.life.ended.unwrap_or_default().since(self.started) / 10).clamp(RETRY_DELAY, MAX_RETRY_DELAY))
+                }
                 Blame::Version if is_beside_old && std::mem::take(&mut has_second_attempt) => Some(RETRY_DELAY),
                 Blame::Version => None,
                 Blame::Circumstances(_) => Some(EXCUSED_RETRY_DELAY),

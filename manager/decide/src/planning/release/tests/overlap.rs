@@ -25,6 +25,8 @@ struct Site {
     peak: (usize, usize),
     /// The slot and the image whose tasks crash.
     doomed: Option<(u64, String)>,
+    /// The image whose containers all listen, also in a comparison.
+    listening: Option<&'static str>,
 }
 
 impl Site {
@@ -43,7 +45,7 @@ impl Site {
         begin_deploy(&mut bed, &stack);
         finish(&mut bed);
         assert_eq!(results(&bed), [Succeeded]);
-        Self { bed, stack, replica_memory: 1 << 20, other_memory: GIB, peak: (0, 0), doomed: None }
+        Self { bed, stack, replica_memory: 1 << 20, other_memory: GIB, peak: (0, 0), doomed: None, listening: None }
     }
 
     fn deploy(&mut self, image: &str) {
@@ -124,9 +126,19 @@ impl Site {
     fn run_until(&mut self, condition: impl Fn(&Self) -> bool) -> Duration {
         let start = self.bed.now;
         while !condition(self) {
-            assert!(self.bed.now.since(start) < 100 * MONITOR, "the condition never holds");
+            assert!(
+                self.bed.now.since(start) < 100 * MONITOR,
+                "the condition never holds: {:?}",
+                self.bed.view().service(self.id()).unwrap().judgment
+            );
             self.measure();
             let doomed = self.doomed.as_ref().and_then(|(slot, image)| self.tasks(image).into_iter().find(|task| task.slot == *slot));
+            let view = self.bed.view();
+            let is_silent =
+                |task: &&Arc<Task>| task.status.is_serving() && !task.status.container.as_ref().is_some_and(|it| it.is_listening);
+            let listening = self.listening;
+            let will_listen = |task: &&Arc<Task>| Some(view.spec_of(task).unwrap().task.container.image.as_str()) == listening;
+            view.tasks().filter(is_silent).filter(will_listen).for_each(|task| self.listen(task));
             let bed = &mut self.bed;
             doomed.into_iter().for_each(|task| bed.end(task.id, TaskState::Failed));
             bed.pass();
@@ -492,6 +504,7 @@ fn added_replicas_do_not_prove_a_release_that_was_paused() {
     site.tasks("web:2").iter().filter(|task| task.slot <= 3).for_each(|successor| site.bed.end(successor.id, TaskState::Failed));
     site.run_for(2 * MONITOR);
     site.control(RolloutAction::Resume);
+    site.listening = Some("web:1");
     site.run_until(|site| {
         assert_eq!((site.counts()[0], site.traffic().1), (3, 3));
         !site.result().is_open()
@@ -518,7 +531,8 @@ fn a_release_is_observed_even_if_the_old_task_is_lost() {
         if crashes {
             site.crash(&site.tasks("web:2")[0]);
         }
-        assert!(site.run_until(|site| !site.result().is_open()) < 3 * MONITOR);
+        let took = site.run_until(|site| !site.result().is_open());
+        assert!(took < 4 * MONITOR, "{took:?} {listens} {crashes}");
         assert_eq!((site.result(), site.counts()), (result, if crashes { [1, 0] } else { [0, 1] }));
     }
 }

@@ -324,19 +324,40 @@ fn a_task_that_exits_before_it_takes_over_has_failed_however_long_it_ran() {
     bed.advance(Duration::from_secs(15));
     bed.pass();
     end_with_output(&mut bed, &task, TaskState::Failed, "");
-    bed.settle();
+    settle_listening(&mut bed, web, &[("web:1", &[])]);
     assert_eq!(state(&bed, web), Some(UpdateState::RollbackCompleted));
     assert_eq!(running(&bed, web, "web:1")[0].id, old.id);
+}
+
+fn listen(bed: &mut Testbed, task: &Task, ports: &[u16]) {
+    let container = ContainerStatus { is_listening: true, listening_ports: ports.iter().copied().collect(), ..Default::default() };
+    let status = TaskStatus { container: Some(container), ..task.status.clone() };
+    bed.apply(vec![Change::Task(task.id, TaskStep::Report(task.node.unwrap(), status))]);
+}
+
+/// Runs an update to its end. Each container of these images listens on their ports, also in a comparison.
+fn settle_listening(bed: &mut Testbed, service: ServiceId, images: &[(&str, &[u16])]) {
+    for _ in 0..1_000 {
+        bed.pass();
+        bed.agents();
+        let view = bed.view();
+        for task in
+            view.tasks().filter(|task| task.status.is_serving() && !task.status.container.as_ref().is_some_and(|it| it.is_listening))
+        {
+            let image = &view.spec_of(task).unwrap().task.container.image;
+            images.iter().filter(|(name, _)| name == image).for_each(|(_, ports)| listen(bed, task, ports));
+        }
+        if state(bed, service).is_some_and(UpdateState::is_completed) {
+            return;
+        }
+        bed.advance(Duration::from_millis(500));
+    }
+    panic!("the update does not end");
 }
 
 #[test]
 fn a_new_task_must_listen_on_each_port_that_its_predecessor_serves() {
     use UpdateState::{Completed, RollbackCompleted};
-    let listen = |bed: &mut Testbed, task: &Task, ports: &[u16]| {
-        let container = ContainerStatus { is_listening: true, listening_ports: ports.iter().copied().collect(), ..Default::default() };
-        let status = TaskStatus { container: Some(container), ..task.status.clone() };
-        bed.apply(vec![Change::Task(task.id, TaskStep::Report(task.node.unwrap(), status))]);
-    };
     // No ports stand for an older node.
     let cases: [(&[u16], &[u16], _); 5] = [
         (&[80, 81], &[80, 81], Completed),
@@ -355,9 +376,8 @@ fn a_new_task_must_listen_on_each_port_that_its_predecessor_serves() {
         });
         let old = running(&bed, web, "web:1").remove(0);
         listen(&mut bed, &old, before);
-        let new = first_new(&mut bed, web);
-        listen(&mut bed, &new, after);
-        bed.settle();
+        first_new(&mut bed, web);
+        settle_listening(&mut bed, web, &[("web:1", before), ("web:2", after)]);
         let status = status(&bed, web);
         assert_eq!(status.state, outcome, "{before:?} {after:?}");
         assert_eq!(status.message.contains("not listening on its port 81 after 120 s"), outcome == RollbackCompleted, "{status:?}");
