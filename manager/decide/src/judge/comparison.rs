@@ -8,13 +8,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::evidence::{Diversion, PathReport, ProbeRequest, Quality};
+use cluster_types::evidence::{Diversion, PathReport, Quality};
 use cluster_types::verdict::{Comparison, ComparisonState, DEFAULT_PROBATION, Fallback, Fault, FaultKind, Judgment};
 use cluster_types::{Service, ServiceSpec, Task, TaskState};
 
 use super::copies::{self, Role};
 use super::signs::{Signs, stopped_for_good};
-use super::trial::Trial;
+use super::trial::{Containers, Trial, request_of};
 use crate::base::draft::Draft;
 use crate::base::evidence::{Party, Topic};
 use crate::services::admission::Admission;
@@ -129,15 +129,6 @@ fn needs_live_requests(path: &PathReport) -> bool {
     !is_unknown_to_earlier && !fails_alike && !has_recovered
 }
 
-/// The containers of a comparison whose earlier version serves.
-pub(super) struct Containers<'v> {
-    pub(super) earlier: &'v Arc<Task>,
-    pub(super) earlier_spec: &'v ServiceSpec,
-    /// The service of the new version's containers, and the one that runs and has answered.
-    pub(super) copy: &'v Service,
-    pub(super) fresh: Option<&'v Arc<Task>>,
-}
-
 impl<'v> Containers<'v> {
     /// Returns `None` while the earlier version is starting, or how the comparison ends.
     fn of(draft: &mut Draft<'v>, service: &Service, judgment: &Judgment, comparison: Comparison) -> Result<Option<Self>, ComparisonState> {
@@ -194,11 +185,6 @@ impl<'v> Containers<'v> {
         let paths = suspects.filter(|path| needs_live_requests(path) && is_known(path)).map(|path| path.key).collect();
         Some(Diversion { current: admission::address_of(draft, self.fresh?)?, earlier: admission::address_of(draft, self.earlier)?, paths })
     }
-}
-
-/// Returns the probe for a version of a service, under the service's current policy.
-pub(super) fn request_of(service: &Service, version: &ServiceSpec) -> Option<ProbeRequest> {
-    admission::request_for(version, &service.spec.release_policy()?.probe)
 }
 
 #[cfg(test)]

@@ -8,9 +8,8 @@ use std::time::Duration;
 
 use cluster_types::evidence::{Answer, Counts, PROBE_TIMEOUT, PathKey, PathReport, ProbeRequest, Quality};
 use cluster_types::verdict::{Comparison, Fault, FaultKind, Judgment};
-use cluster_types::{Change, Service, Task, TaskState, TaskStep, Timestamp, bug};
+use cluster_types::{Change, Service, ServiceSpec, Task, TaskState, TaskStep, Timestamp, bug};
 
-use super::comparison::{Containers, request_of};
 use super::copies;
 use super::signs::{
     START_WINDOW, Signs, UNPROBED_START, describe, expected, has_answered, has_broken_request, is_breakdown, is_failed_start,
@@ -45,6 +44,20 @@ const MUTE_WEIGHTS: (u64, u64) = (4, 7);
 
 /// The interval of a health check that does not set one.
 const DEFAULT_CHECK_INTERVAL: Duration = Duration::from_secs(30);
+
+/// The containers of a comparison whose earlier version serves.
+pub(super) struct Containers<'v> {
+    pub(super) earlier: &'v Arc<Task>,
+    pub(super) earlier_spec: &'v ServiceSpec,
+    /// The service of the new version's containers, and the one that runs and has answered.
+    pub(super) copy: &'v Service,
+    pub(super) fresh: Option<&'v Arc<Task>>,
+}
+
+/// Returns the probe for a version of a service, under the service's current policy.
+pub(super) fn request_of(service: &Service, version: &ServiceSpec) -> Option<ProbeRequest> {
+    admission::request_for(version, &service.spec.release_policy()?.probe)
+}
 
 /// One look at a comparison.
 pub(super) struct Trial<'t, 'v> {
