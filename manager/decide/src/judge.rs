@@ -26,6 +26,7 @@ pub mod report;
 mod results;
 mod signs;
 mod standing;
+mod starts;
 mod statistics;
 mod trial;
 mod unscaled;
@@ -38,7 +39,7 @@ use cluster_types::{Change, Service, ServiceStep, UpdateState, stack_of};
 
 use self::standing::Standing;
 use crate::base::draft::Draft;
-use crate::services::{exits, witness};
+use crate::services::exits;
 
 /// How often a failed change is checked for a recovery that no event of its own shows.
 const RECOVERY_INTERVAL: Duration = Duration::from_secs(30);
@@ -133,7 +134,7 @@ fn wait(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) {
 /// Returns the fault of a change that does not serve yet, but whose first replicas have traffic, or fail to start.
 fn watch_early(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) -> Option<Fault> {
     let has_exits = exits::left_to_judge(draft, service).iter().any(|task| !exits::is_dismissed(service, judgment, task));
-    let fails_to_start = has_exits || witness::slow_task(draft, service, judgment).is_some();
+    let fails_to_start = has_exits || starts::slow_task(draft, service, judgment).is_some();
     let has_probation = has_traffic(service, judgment) && !probation::length(draft.view, service, judgment).is_zero();
     if !fails_to_start && !has_probation && !probation::is_comparing(judgment) {
         return None;

@@ -43,6 +43,7 @@ async fn answer(runtime: &dyn Runtime, data_path: &dyn DataPath, question: Quest
             let output = if answer.quality() == Quality::Good { None } else { last_lines(runtime, task).await };
             Reply::Answer { answer, output: output.unwrap_or_default() }
         }
+        Question::Output(task) => Reply::Output(last_lines(runtime, task).await.unwrap_or_default()),
         Question::Traffic(queries) => Reply::Traffic(data_path.report_traffic(queries).await),
         Question::Changes { volumes, paths, since } => Reply::Changes(runtime.have_changed(&volumes, &paths, since).await),
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster_types::alert::Rule;
 use cluster_types::verdict::FaultKind;
-use cluster_types::{HealthState, NodeState, ServiceState, Task, TaskState, UpdateCause, UpdateStatus};
+use cluster_types::{HealthState, NodeState, ServiceState, Task, TaskState, UpdateCause, UpdateStatus, stack_of};
 
 use crate::crashes::{MEMORY, MIN_STABLE_TIME, is_recent_crash};
 use crate::exits::last_failure;
@@ -176,10 +176,12 @@ fn rolled_back(snapshot: &Snapshot, service: &ServiceFacts, update: &UpdateStatu
         as_failed_update(Finding::new(FindingKind::RolledBack, Severity::Ok, name, summary), snapshot, service, "was rolled back");
     // A rollback that a user has started is not a problem.
     let is_news = stored.history.last().is_some_and(|last| last.author.is_automatic_rollback() && snapshot.now.since(last.at) < MEMORY);
-    finding
-        .with_attention(if is_news { Attention::Alert } else { Attention::None })
-        .with_evidence(restored)
-        .with_guided_step("list the revisions", format!("cluster service history {name}"))
+    let finding = finding.with_attention(if is_news { Attention::Alert } else { Attention::None });
+    // A service of a stack has a judgment if the stack has releases.
+    match stack_of(&stored.spec.labels).filter(|_| stored.judgment.is_some()) {
+        Some(stack) => finding.with_guided_step("list the releases", format!("cluster history -p {stack}")),
+        None => finding.with_evidence(restored).with_guided_step("list the revisions", format!("cluster service history {name}")),
+    }
 }
 
 /// Makes a finding the problem of a failed update, and adds the output of the task that failed.

@@ -28,6 +28,8 @@ pub enum Question {
         /// The request.
         request: ProbeRequest,
     },
+    /// Asks for the last output of a task's container.
+    Output(TaskId),
     /// Asks the router for the failing requests of some services.
     Traffic(Vec<TrafficQuery>),
     /// Asks whether any file has changed after a time on the node's clock.
@@ -51,6 +53,8 @@ pub enum Reply {
         /// The container's last output, if the result is no success.
         output: String,
     },
+    /// The last output of a container.
+    Output(String),
     /// One report for each query about a service that the router knows.
     Traffic(Vec<TrafficReport>),
     /// Whether a file has changed, or may have.

@@ -192,7 +192,7 @@ fn reply(inquiry: &Inquiry, hosts: &mut Hosts, asked: Timestamp, now: Timestamp)
     let (task, path) = match &inquiry.question {
         Question::Probe { task, request, .. } => (*task, request.path()),
         Question::Changes { since, .. } => return Some(Reply::Changes(hosts.converted.is_some_and(|at| at >= *since))),
-        Question::Traffic(_) => return Some(Reply::Unavailable),
+        Question::Output(_) | Question::Traffic(_) => return Some(Reply::Unavailable),
     };
     let answer = match hosts.request(task, Request { method: "GET", path, is_malformed: false }, now) {
         Reaction::Status(500..) if hosts.full.contains(&inquiry.node) => return Some(Reply::Excused),

@@ -49,6 +49,8 @@ pub enum Topic {
         /// The party.
         party: Party,
     },
+    /// What the new version has written during the comparison that began at a log index.
+    Output(Version),
     /// Whether the service's data has changed.
     Changes,
 }
@@ -87,7 +89,7 @@ impl Observation {
 
     pub(crate) fn output(&self) -> &str {
         match &self.reply {
-            Reply::Answer { output, .. } => output,
+            Reply::Answer { output, .. } | Reply::Output(output) => output,
             _ => "",
         }
     }
@@ -162,7 +164,9 @@ impl Evidence {
         self.replies.retain(|(service, topic), replies| match topic {
             Topic::Admission(task) => is_open(*service) && view.task(*task).is_some(),
             Topic::Baseline => is_open(*service),
-            Topic::Watch | Topic::Replay { .. } | Topic::Changes => replies.last().is_some_and(|last| now.since(last.received) < MAX_AGE),
+            Topic::Watch | Topic::Replay { .. } | Topic::Output(_) | Topic::Changes => {
+                replies.last().is_some_and(|last| now.since(last.received) < MAX_AGE)
+            }
         });
         self.traffic.retain(|_, traffic| now.since(traffic.at) < MAX_AGE);
     }

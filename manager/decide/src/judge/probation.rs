@@ -14,7 +14,7 @@ use super::signs::{Signs, stopped_for_good};
 use super::{alone, comparison};
 use crate::base::draft::Draft;
 use crate::queries::{lifecycle, releases};
-use crate::services::{blame, exits, explain, side_by_side};
+use crate::services::{blame, explain, side_by_side, witness};
 
 /// The pause between two comparisons. It grows while a change stays that fails like the earlier version.
 const COMPARISON_PAUSE: Duration = Duration::from_secs(15);
@@ -41,7 +41,7 @@ pub(super) fn length(view: &View, service: &Service, judgment: &Judgment) -> Dur
 
 /// Returns whether the earlier version is running beside the one that is judged.
 pub(super) fn is_comparing(judgment: &Judgment) -> bool {
-    exits::is_open(judgment) && judgment.comparison.is_some_and(|comparison| comparison.state == ComparisonState::Running)
+    witness::is_open(judgment) && judgment.comparison.is_some_and(|comparison| comparison.state == ComparisonState::Running)
 }
 
 /// Returns the fault of a version that has traffic, once it is shown to have one.

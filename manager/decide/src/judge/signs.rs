@@ -7,6 +7,7 @@ use cluster_types::evidence::{Answer, Diversion, PathReport, ProbeRequest, Quali
 use cluster_types::verdict::Judgment;
 use cluster_types::{NodeState, Service, Task, TaskState, Timestamp, bug};
 
+use super::starts;
 use crate::base::draft::Draft;
 use crate::base::evidence::{Observation, Topic, Traffic};
 use crate::base::plan::WATCH_PERIOD;
@@ -81,7 +82,7 @@ impl<'v> Signs<'v> {
         signs.crashes.sort_by_key(|task| (task.life.ended_at, task.id));
         signs.replicas.sort_by_key(|task| (task.life.ran, task.id));
         signs.unhealthy = signs.replicas.iter().copied().find(|task| task.status.is_unhealthy());
-        signs.slow = witness::slow_task(draft, service, judgment);
+        signs.slow = starts::slow_task(draft, service, judgment);
         if draft.measurements.evidence.is_some() && !service.spec.mode.is_job() {
             // Any version fails requests during an outage.
             let since = blame::latest_outage(draft, service).map_or(since, |outage| outage.ended.max(since));
@@ -192,7 +193,7 @@ fn has_worked(draft: &mut Draft<'_>, service: &Service, judgment: &Judgment, tas
         task.node.and_then(|node| draft.node(node)).is_some_and(|it| it.status.state == NodeState::Ready && !draft.is_unfit(it.id));
     let Some(ran) = task.life.ran.filter(|_| task.status.state == TaskState::Running && is_fit) else { return false };
     let has_had_its_time =
-        witness::has_served(judgment, task) || draft.now.since(ran) >= START_TIMEOUT && !witness::is_needed(draft, service);
+        starts::has_served(judgment, task) || draft.now.since(ran) >= START_TIMEOUT && !witness::is_needed(draft, service);
     let since = match blame::outage_during(draft, service, task) {
         Some(outage) if outage.ended > draft.now => {
             draft.judge_at(outage.ended, service.id);

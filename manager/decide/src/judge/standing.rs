@@ -9,7 +9,7 @@ use cluster_types::{
     Cause, Lifecycle, RolloutOutcome, RolloutReport, RolloutScope, Service, ServiceSpec, Task, TaskState, Timestamp, UpdateCause, Version,
 };
 
-use super::{policy, probation};
+use super::{policy, probation, starts};
 use crate::base::draft::Draft;
 use crate::base::stale::needs_restart;
 use crate::planning::rollout_report;
@@ -112,7 +112,7 @@ impl Check<'_> {
             Some(task) => explain::exit_fault(draft, service, task, FaultKind::Interruption),
             None if draft.now < deadline || state.is_none_or(|state| state == ComparisonState::Running) => return None,
             None => {
-                let task = witness::slow_task(draft, service, judgment).filter(|task| self.is_repeated(draft, task))?;
+                let task = starts::slow_task(draft, service, judgment).filter(|task| self.is_repeated(draft, task))?;
                 let (reason, output) = (explain::stuck(draft, service, task, "not ready"), admission::last_output(draft, service, task));
                 Fault { kind: FaultKind::Interruption, reason, output }
             }

@@ -6,7 +6,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster_types::evidence::{Answer, Counts, PROBE_TIMEOUT, PathKey, PathReport, ProbeRequest, Quality};
+use cluster_types::evidence::{Answer, Counts, PROBE_TIMEOUT, PathKey, PathReport, ProbeRequest, Quality, Question};
 use cluster_types::verdict::{Comparison, Fault, FaultKind, Judgment};
 use cluster_types::{Change, Service, ServiceSpec, Task, TaskState, TaskStep, Timestamp, bug};
 
@@ -16,7 +16,7 @@ use super::signs::{
 };
 use super::statistics::{Tally, is_clearly_worse};
 use crate::base::draft::Draft;
-use crate::base::evidence::{Observation, Party, Topic};
+use crate::base::evidence::{Inquiry, Observation, Party, Topic};
 use crate::services::admission::Admission;
 use crate::services::blame::{self, Blame};
 use crate::services::exits::{is_crash, is_own, life_of};
@@ -84,8 +84,12 @@ impl Trial<'_, '_> {
     /// Returns the fault that the comparison has shown so far.
     pub(super) fn fault(&self, draft: &mut Draft<'_>) -> Option<Fault> {
         let replayed = Vec::from_iter(self.replays().iter().filter_map(|replay| self.replay(draft, replay)));
-        let (reason, output) =
-            replayed.into_iter().next().or_else(|| self.live_requests()).or_else(|| self.crash(draft)).or_else(|| self.health(draft))?;
+        let (reason, output) = replayed
+            .into_iter()
+            .next()
+            .or_else(|| self.live_requests(draft))
+            .or_else(|| self.crash(draft))
+            .or_else(|| self.health(draft))?;
         Some(Fault { kind: FaultKind::Probation, reason, output })
     }
 
@@ -181,7 +185,7 @@ impl Trial<'_, '_> {
         self.signs.paths.iter().all(has_responded)
     }
 
-    fn live_requests(&self) -> Option<(String, String)> {
+    fn live_requests(&self, draft: &mut Draft<'_>) -> Option<(String, String)> {
         let tally = |counts: Counts, bad: u64| Tally { bad, all: counts.total() };
         let is_worse = |path: &&PathReport| {
             let unanswered = if bug!(EarlierFailuresIgnored) { 0 } else { path.earlier.total() - path.earlier.succeeded };
@@ -195,7 +199,19 @@ impl Trial<'_, '_> {
             earlier.failed,
             earlier.total()
         );
-        Some((format!("{label} has failed {counts}"), String::new()))
+        Some((format!("{label} has failed {counts}"), self.fresh_output(draft)?))
+    }
+
+    /// Returns the last output of the fresh container, or `None` until its node has replied.
+    fn fresh_output(&self, draft: &mut Draft<'_>) -> Option<String> {
+        let topic = Topic::Output(self.comparison.index);
+        if let Some(reply) = admission::replies(draft, self.service, topic)?.last() {
+            return Some(reply.output().to_owned());
+        }
+        let task = copies::task(draft.view, self.containers.copy);
+        let Some((task, node)) = task.and_then(|task| Some((task.id, task.node?))) else { return Some(String::new()) };
+        draft.inquiries.push(Inquiry { topic: (self.service.id, topic), node, question: Question::Output(task) });
+        None
     }
 
     /// Returns a crash that the earlier version has not shared, and that no request can have provoked.

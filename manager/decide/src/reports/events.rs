@@ -122,6 +122,9 @@ impl UserEvent {
         let (name, told) = match &event.object {
             Object::Cluster(cluster) => (cluster.name.clone(), cluster::describe(cluster, before.and_then(Object::cluster))),
             Object::Node(node) => (node.description.hostname.clone(), node::describe(node, before.and_then(Object::node), is_gone)),
+            // A comparison is an event of the service that is judged.
+            Object::Service(service) if names::is_copy(service) => return None,
+            Object::Task(task) if names.is_copy(task.service) => return None,
             Object::Service(service) => (service.spec.name.clone(), service::describe(service, before.and_then(Object::service), is_gone)),
             Object::Network(network) => (network.spec.name.clone(), network::describe(network, before.and_then(Object::network), is_gone)),
             Object::Named(named) => match &named.content {

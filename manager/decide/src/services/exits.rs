@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use cluster_state::View;
-use cluster_types::verdict::{FaultKind, Judgment, Verdict};
+use cluster_types::verdict::Judgment;
 use cluster_types::{Service, Task, TaskState};
 
 use super::witness;
@@ -34,15 +34,6 @@ pub(crate) fn is_crash(service: &Service, judgment: &Judgment, task: &Task) -> b
     let is_usual = judgment.usual_life.is_some_and(|usual| life_of(task) >= usual / 2);
     // The version has started elsewhere, so a failure to start is that of the host.
     task.life.ended.is_some() && task.has_started() && !is_usual && !(task.status.state == TaskState::Complete && is_finished)
-}
-
-/// Returns whether the judge still looks for faults of a change. An interruption has shown none.
-pub(crate) fn is_open(judgment: &Judgment) -> bool {
-    match &judgment.verdict {
-        Verdict::Waiting | Verdict::Observing { .. } => true,
-        Verdict::Failed(fault) => fault.kind == FaultKind::Interruption,
-        Verdict::Proven => false,
-    }
 }
 
 /// Returns the judgment that weighs the exit of a task of a service's update, or `None` if the rollout counts it.

@@ -45,6 +45,23 @@ fn one_failing_request_on_a_quiet_site_undoes_a_release_that_had_succeeded() {
 }
 
 #[test]
+fn failing_posts_undo_a_release_with_the_output_that_explains_them() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    for (release, status) in [(1, 200), (2, 500)] {
+        write(&project, release, status);
+        project.run_ok(&lab, "m1", "deploy");
+        lab.until("the cart answers", || (status_of(&lab, "POST", "cart") == status.to_string()).then_some(()));
+    }
+    lab.until("it is undone", || {
+        (0..5).for_each(|_| drop(status_of(&lab, "POST", "cart")));
+        (results(&lab, "m1", "shop") == ["succeeded", "undone"]).then_some(())
+    });
+    let history = cluster(&lab, "history -p shop 2");
+    assert!(history.contains("POST /cgi-bin/cart has failed") && history.contains("the cart gives 500"), "{history}");
+}
+
+#[test]
 fn requests_that_fail_in_both_versions_undo_nothing() {
     let lab = deploy_twice(200);
     let began = std::time::Instant::now();

@@ -2,10 +2,11 @@
 //! themselves, so every manager uses the same names, no matter when it processes a change. Events
 //! about the last tasks of a removed service can also still show the service's name.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use cluster_state::View;
-use cluster_types::{Event, EventKind, NodeId, Object, ObjectKey, ServiceId, Task};
+use cluster_types::verdict::COMPARISON_LABEL;
+use cluster_types::{Event, EventKind, NodeId, Object, ObjectKey, Service, ServiceId, Task};
 
 /// The number of names kept for removed objects.
 const MAX_REMOVED_NAMES: usize = 1_000;
@@ -15,6 +16,8 @@ const MAX_REMOVED_NAMES: usize = 1_000;
 pub struct NameCache {
     services: BTreeMap<ServiceId, String>,
     nodes: BTreeMap<NodeId, String>,
+    /// The services with which the judge tries a version.
+    copies: BTreeSet<ServiceId>,
     /// The removed objects, oldest first.
     gone: VecDeque<ObjectKey>,
 }
@@ -25,7 +28,8 @@ impl NameCache {
     pub fn of(view: &View) -> Self {
         let services = view.services().map(|service| (service.id, service.spec.name.clone())).collect();
         let nodes = view.nodes().map(|node| (node.id, node.description.hostname.clone())).collect();
-        Self { services, nodes, gone: VecDeque::new() }
+        let copies = view.services().filter(|service| is_copy(service)).map(|service| service.id).collect();
+        Self { services, nodes, copies, gone: VecDeque::new() }
     }
 
     /// Updates the names from a state change.
@@ -33,6 +37,7 @@ impl NameCache {
         match &event.object {
             Object::Service(service) => {
                 self.services.entry(service.id).or_insert_with(|| service.spec.name.clone());
+                self.copies.extend(is_copy(service).then_some(service.id));
             }
             Object::Node(node) if self.nodes.get(&node.id) != Some(&node.description.hostname) => {
                 self.nodes.insert(node.id, node.description.hostname.clone());
@@ -50,10 +55,18 @@ impl NameCache {
             return;
         }
         match self.gone.pop_front() {
-            Some(ObjectKey::Service(id)) => drop(self.services.remove(&id)),
+            Some(ObjectKey::Service(id)) => {
+                self.services.remove(&id);
+                self.copies.remove(&id);
+            }
             Some(ObjectKey::Node(id)) => drop(self.nodes.remove(&id)),
             Some(_) | None => {}
         }
+    }
+
+    /// Returns whether a service is one with which the judge tries a version.
+    pub(super) fn is_copy(&self, id: ServiceId) -> bool {
+        self.copies.contains(&id)
     }
 
     /// Returns a node's hostname, or its short ID if the name is unknown.
@@ -73,4 +86,8 @@ impl NameCache {
             None => task.name(&service),
         }
     }
+}
+
+pub(super) fn is_copy(service: &Service) -> bool {
+    service.spec.labels.contains_key(COMPARISON_LABEL)
 }

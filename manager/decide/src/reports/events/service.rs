@@ -2,7 +2,8 @@
 //! scheduling or allocation failures.
 
 use cluster_types::stack::DEPLOY_LABEL;
-use cluster_types::{Author, Service, ServiceMode, ServiceSpec, UpdateState};
+use cluster_types::verdict::ComparisonState;
+use cluster_types::{Author, Service, ServiceMode, ServiceSpec, UpdateState, stack_of};
 
 use super::{EventDetails, reason_suffix};
 use crate::planning::fields;
@@ -17,7 +18,8 @@ pub(super) fn describe(service: &Service, before: Option<&Service>, is_gone: boo
         }
         Some(before) => {
             let told = changed_spec(service, before).or_else(|| changed_update(service, before));
-            told.or_else(|| changed_run(service, before)).or_else(|| changed_shortage(service, before))
+            let told = told.or_else(|| changed_run(service, before)).or_else(|| changed_shortage(service, before));
+            told.or_else(|| changed_comparison(service, before))
         }
     }
 }
@@ -30,6 +32,10 @@ fn changed_spec(service: &Service, before: &Service) -> Option<EventDetails> {
     let is_new = before.history.last().is_none_or(|before| before.number != last.number);
     let author = last.scaled.as_ref().filter(|_| !is_new).map_or(&last.author, |scaled| &scaled.author);
     let told = match last.restores.filter(|_| is_new) {
+        // The users of a stack know its releases, and not the revisions of its services.
+        Some(_) if stack_of(&service.spec.labels).is_some() => {
+            EventDetails::new("update", format!("rolled back: {}", differences(&before.spec, &service.spec)))
+        }
         Some(number) => EventDetails::new("update", format!("rolled back to revision {number}")),
         None if service.spec.labels.get(DEPLOY_LABEL) != before.spec.labels.get(DEPLOY_LABEL) => {
             EventDetails::new("update", format!("deployed: {}", differences(&before.spec, &service.spec)))
@@ -84,6 +90,19 @@ fn changed_update(service: &Service, before: &Service) -> Option<EventDetails> {
     let told = EventDetails::new("update", format!("{word}{}", reason_suffix(now.detail()))).with("updatestate.new", now.state.as_str());
     let told = service.update_cause().into_iter().fold(told, |told, cause| told.with("cause", cause.word()));
     Some(then.into_iter().fold(told, |told, then| told.with("updatestate.old", then.as_str())))
+}
+
+/// Describes the start or the end of a comparison with the previous version. A fault has the event of its return.
+fn changed_comparison(service: &Service, before: &Service) -> Option<EventDetails> {
+    let state = |service: &Service| Some(service.judgment.as_ref()?.comparison?.state);
+    let words = match state(service).filter(|now| Some(*now) != state(before))? {
+        ComparisonState::Running => "may be broken: comparing it with the previous version",
+        ComparisonState::NoDifference => "comparison ended: the previous version is no better",
+        ComparisonState::EarlierFailed => "comparison ended: the previous version fails too",
+        ComparisonState::Impossible => "comparison ended: the previous version cannot be started",
+        ComparisonState::Restarted => return None,
+    };
+    Some(EventDetails::new("update", words))
 }
 
 fn state(state: UpdateState) -> String {

@@ -154,3 +154,18 @@ fn a_task_event_relates_to_its_service_and_its_node() {
         assert!(task.facts.contains(&fact) && !news[0].facts.contains(&fact), "{fact:?}");
     }
 }
+
+#[test]
+fn a_comparison_is_an_event_of_its_service_and_a_stack_names_no_revision() {
+    use crate::planning::release::tests::{begin_deploy, cluster, finish, stack_of_images};
+    let mut bed = cluster();
+    for image in ["web:1", "broken"] {
+        bed.events.clear();
+        begin_deploy(&mut bed, &stack_of_images("shop", &[("web", image)]));
+        finish(&mut bed);
+    }
+    let lines = lines(&mut bed);
+    let has = |text: &str| lines.iter().any(|line| line.contains(text));
+    assert!(has("shop-web may be broken: comparing") && has("shop-web rolled back: image broken -> web:1"), "{lines:?}");
+    assert!(!has("earlier-") && !has("current-") && !has("revision"), "{lines:?}");
+}

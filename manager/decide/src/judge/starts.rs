@@ -1,0 +1,29 @@
+//! Finds a replica whose start takes so long that the earlier version should be tried beside it.
+
+use std::sync::Arc;
+
+use cluster_types::verdict::{Judgment, Verdict};
+use cluster_types::{Service, Task, TaskState};
+
+use crate::base::draft::Draft;
+use crate::services::{admission, exits, witness};
+
+/// Returns whether a task was running when its version began to serve.
+pub(super) fn has_served(judgment: &Judgment, task: &Task) -> bool {
+    matches!(judgment.verdict, Verdict::Observing { since, .. } if task.life.ran.is_some_and(|ran| ran <= since))
+}
+
+/// Returns a new task that has used half of the time in which it must become ready, if its failure needs a witness.
+pub(super) fn slow_task<'v>(draft: &mut Draft<'v>, service: &Service, judgment: &Judgment) -> Option<&'v Arc<Task>> {
+    if !witness::is_needed(draft, service) {
+        return None;
+    }
+    let view = draft.view;
+    let running = view.tasks_of_service(service.id).filter(|task| task.should_run() && task.status.state == TaskState::Running);
+    running.filter(|task| exits::is_own(view, service, task) && !has_served(judgment, task)).find(|task| {
+        let is_awaited =
+            !task.status.is_serving() || exits::has_working_predecessor(view, task) || admission::is_refused(draft, service, task);
+        let limit = admission::time_limit(draft, service, task);
+        is_awaited && admission::is_past(draft, service, task, limit / 2)
+    })
+}
