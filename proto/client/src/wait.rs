@@ -99,11 +99,16 @@ impl Waiter<'_> {
         result.map(drop)
     }
 
-    /// Returns whether the service has recovered or has been removed. Scaling it to zero is no recovery.
+    /// Returns whether the service has recovered or has been removed, or whether one that the command has not changed runs
+    /// again. Scaling it to zero is no recovery.
     async fn has_changed(mut self) -> bool {
         let (name, elapsed) = (self.progress.name().to_owned(), self.started.elapsed());
         match self.poll(&name, elapsed).await {
-            Ok(step) => step.goal > 0 && matches!(step.verdict, WaitOutcome::Finished(..)),
+            Ok(step) => match step.verdict {
+                WaitOutcome::Finished(..) => step.goal > 0,
+                WaitOutcome::InProgress => self.progress.goal().checks_health && step.running > 0,
+                WaitOutcome::Failed(_) => false,
+            },
             Err(failure) => failure.exit == Exit::NotFound,
         }
     }

@@ -38,11 +38,6 @@ impl Fault {
             Self::NoNewConnections => 6,
         }
     }
-
-    /// Returns whether it is an outage that the cluster cannot see.
-    pub(crate) fn is_external(self) -> bool {
-        matches!(self, Self::ExternalOutage | Self::NoNewConnections)
-    }
 }
 
 /// A fault with its time.

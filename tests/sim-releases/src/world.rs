@@ -221,9 +221,7 @@ impl World {
         let is_held =
             self.hosts.converted.is_some() && (is_failed || matches!(defect, Defect::WorkerExitsAfter(_)) && self.runs(WORKER, EARLIER));
         let has_returned = self.runs(WEB, EARLIER) && self.runs(WORKER, EARLIER);
-        // A return that meets an outage which the cluster cannot see finds that the earlier version fails too.
-        let has_given_up = state == Some(ReleaseState::UndoFailed) && self.episodes.iter().any(|it| it.fault.is_external());
-        if !is_held && !has_returned && !has_given_up {
+        if !is_held && !has_returned {
             return Err(violation("wrong success", format!("a broken release has stayed as {state:?}: {}", self.verdicts)));
         }
         if is_held || !self.episodes.is_empty() {

@@ -20,7 +20,7 @@ use crate::base::evidence::{Party, Topic};
 use crate::services::admission::Admission;
 use crate::services::exits::life_of;
 use crate::services::rollout::probation::lost_port;
-use crate::services::{admission, blame, explain};
+use crate::services::{admission, blame, explain, side_by_side};
 
 /// The shortest comparison. It also lasts for as long as the replicas took to fail, and half as long again.
 const MIN_LENGTH: Duration = Duration::from_secs(30);
@@ -108,7 +108,9 @@ fn replace_if_stuck(draft: &mut Draft<'_>, service: &Service, comparison: Compar
 /// Gives up a fallback that has not finished its own probation, and that fails like its successor. It may have brought
 /// the fault, so the next comparison is with the version before it, and a return undoes both.
 fn distrust_fallback(judgment: &mut Judgment) {
-    if let [_, .., Fallback { release, .. }] = judgment.fallbacks[..] {
+    if let [_, .., Fallback { release, .. }] = judgment.fallbacks[..]
+        && side_by_side::left_rival(judgment).is_none()
+    {
         judgment.release = release.or(judgment.release);
         judgment.fallbacks.pop();
     }
@@ -137,7 +139,7 @@ impl<'v> Containers<'v> {
         let waiting = || if is_late { Err(ComparisonState::Impossible) } else { Ok(None) };
         let [copy, control] = [Role::Current, Role::Earlier].map(|role| copies::find(view, service.id, role));
         let Some((copy, earlier)) = copy.zip(control.and_then(|control| copies::task(view, control))) else { return waiting() };
-        let earlier_spec = judgment.fallbacks.last().and_then(|it| view.spec(service.id, it.version)).ok_or(ComparisonState::Impossible)?;
+        let earlier_spec = side_by_side::rival(view, service, judgment).ok_or(ComparisonState::Impossible)?;
         // Both containers may have lost their connections, in different ways.
         let is_disturbed = blame::latest_outage(draft, service).is_some_and(|outage| outage.restarted.is_none_or(|at| at > since));
         let has_lost_host = earlier.node.is_some_and(|node| draft.is_unfit(node) || draft.node(node).is_none_or(|it| !it.is_schedulable()));

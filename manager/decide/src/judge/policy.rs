@@ -62,7 +62,7 @@ pub(super) fn release_of(draft: &Draft<'_>, service: &Service) -> Option<u64> {
 pub(super) fn apply_to_service(draft: &mut Draft<'_>, id: ServiceId) {
     let Some(service) = draft.service(id).filter(|_| !draft.transacts(ObjectKey::Service(id))) else { return };
     let Some(fault) = open_fault(&service).filter(|_| release_of(draft, &service).is_none()) else { return };
-    if let Some(left) = better_version(draft, &service) {
+    if let Some(left) = better_version(draft, &service).filter(|_| fault.kind != FaultKind::Interruption) {
         let reason = format!("the earlier version does not work either: {}", fault.reason);
         return return_to(draft, &service, left, &Fault { reason, ..fault.clone() });
     }

@@ -21,7 +21,7 @@ use crate::services::admission::Admission;
 use crate::services::blame::{self, Blame};
 use crate::services::exits::{is_crash, is_own, life_of};
 use crate::services::rollout::probation::lost_port;
-use crate::services::{admission, explain};
+use crate::services::{admission, explain, side_by_side};
 
 /// How long the earlier version must outlive a crash.
 const SURVIVAL: Duration = Duration::from_secs(2);
@@ -93,6 +93,11 @@ impl Trial<'_, '_> {
         Some(Fault { kind: FaultKind::Probation, reason, output })
     }
 
+    /// Returns what users call the version beside the one that is judged.
+    fn other(&self) -> &'static str {
+        if side_by_side::left_rival(self.judgment).is_some() { "the undone version" } else { "the previous version" }
+    }
+
     fn replays(&self) -> Vec<Replay> {
         let (own, earlier) = (admission::request(&self.service.spec), request_of(self.service, self.containers.earlier_spec));
         let of_path = |path: &PathReport| {
@@ -139,7 +144,8 @@ impl Trial<'_, '_> {
             .find(|(rounds, mute_weight)| is_worse(rounds, replay.required, is_calm.then_some(*mute_weight)))?;
         let (new, earlier) = rounds.iter().rfind(|(new, _)| new.answer().is_some_and(|answer| answer.quality() < replay.required[0]))?;
         let hint = if replay.path.is_none() { admission::hint(self.service, new.answer()?) } else { "" };
-        let reason = format!("{}, while the previous version gives {}{hint}", describe(&replay.label, new.answer()?), earlier.answer()?);
+        let other = self.other();
+        let reason = format!("{}, while {other} gives {}{hint}", describe(&replay.label, new.answer()?), earlier.answer()?);
         Some((reason, new.output().to_owned()))
     }
 
@@ -192,13 +198,9 @@ impl Trial<'_, '_> {
             is_clearly_worse(tally(path.current, path.current.failed), tally(path.earlier, unanswered))
         };
         let PathReport { label, current, earlier, .. } = self.signs.paths.iter().find(is_worse)?;
-        let counts = format!(
-            "{} of {} times, and {} of {} times with the previous version",
-            current.failed,
-            current.total(),
-            earlier.failed,
-            earlier.total()
-        );
+        let other = self.other();
+        let counts =
+            format!("{} of {} times, and {} of {} times with {other}", current.failed, current.total(), earlier.failed, earlier.total());
         Some((format!("{label} has failed {counts}"), self.fresh_output(draft)?))
     }
 
@@ -249,8 +251,8 @@ impl Trial<'_, '_> {
             {
                 // Users know the replicas, and not the fresh container.
                 let named = self.signs.crashes.last().filter(|_| crash.service != self.service.id).copied().unwrap_or(crash);
-                let fault = explain::exit_fault(draft, self.service, named, FaultKind::Probation);
-                return Some((format!("{}, while the previous version keeps running", fault.reason), fault.output));
+                let (fault, other) = (explain::exit_fault(draft, self.service, named, FaultKind::Probation), self.other());
+                return Some((format!("{}, while {other} keeps running", fault.reason), fault.output));
             }
         }
         None
@@ -286,7 +288,7 @@ impl Trial<'_, '_> {
 
     /// Returns a container that does not pass its checks, although the earlier version has for long enough.
     fn health(&self, draft: &mut Draft<'_>) -> Option<(String, String)> {
-        let earlier = self.containers.earlier;
+        let (earlier, other) = (self.containers.earlier, self.other());
         let fresh = copies::task(draft.view, self.containers.copy).filter(|task| task.status.state == TaskState::Running);
         let counts = |task: &&Arc<Task>| self.comparison.is_of_start || has_answered(draft, self.service, task) == Some(true);
         if let Some(task) = fresh.filter(counts).filter(|_| self.containers.fresh.is_none() && self.is_earlier_calm(draft)) {
@@ -294,7 +296,7 @@ impl Trial<'_, '_> {
                 lost_port((earlier, self.containers.earlier_spec), (task, &self.service.spec)).filter(|_| task.status.is_serving());
             if let Some(port) = closed {
                 let (condition, output) = admission::overdue_port(draft, self.service, task, port)?;
-                return Some((format!("a new container is {condition}, while the previous version works"), output));
+                return Some((format!("a new container is {condition}, while {other} works"), output));
             }
             let request = admission::request(&self.service.spec);
             let answer =
@@ -302,7 +304,7 @@ impl Trial<'_, '_> {
             if let Some((condition, output)) = admission::overdue(draft, self.service, task, answer.as_ref()) {
                 let has_errors = matches!(answer, Some(Admission::Refused { answer: Answer::Status(_), .. }));
                 let Some(probe) = self.replays().into_iter().find(|replay| replay.path.is_none() && has_errors) else {
-                    return Some((format!("a new container is {condition}, while the previous version works"), output));
+                    return Some((format!("a new container is {condition}, while {other} works"), output));
                 };
                 // The earlier version may have given its good answer before an outage, so both are asked again.
                 self.rounds(draft, &probe, [Party::Fresh, Party::EarlierWithFresh], Some(task));
@@ -312,7 +314,7 @@ impl Trial<'_, '_> {
         let replica = self.signs.unhealthy.filter(|task| blame::outage_during(draft, self.service, task).is_none())?;
         let has_had_its_chance = draft.now.since(earlier.life.ran?) > interval + PROBE_TIMEOUT / 2;
         let output = replica.status.health.as_ref()?.output.clone();
-        let reason = format!("{}, while the previous version is healthy", explain::stuck(draft, self.service, replica, "unhealthy"));
+        let reason = format!("{}, while {other} is healthy", explain::stuck(draft, self.service, replica, "unhealthy"));
         (has_had_its_chance && self.is_earlier_calm(draft)).then_some((reason, output))
     }
 }

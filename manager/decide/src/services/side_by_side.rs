@@ -2,9 +2,10 @@
 
 use std::sync::Arc;
 
+use cluster_state::View;
 use cluster_types::host_use::{tying_path, written_paths};
 use cluster_types::verdict::Judgment;
-use cluster_types::{HostNamespace, MountKind, NetworkMode, Node, Service, ServiceMode, ServiceSpec, UpdateOrder};
+use cluster_types::{HostNamespace, MountKind, NetworkMode, Node, Service, ServiceMode, ServiceSpec, UpdateOrder, Version};
 
 use crate::base::constraint;
 use crate::base::draft::Draft;
@@ -17,10 +18,20 @@ pub(crate) fn obstacle(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<String> 
     conflict(draft, spec).or_else(|| lack_of_room(draft, spec))
 }
 
+/// Returns the version that a return has left, if the service would go back to it should the return fail.
+pub(crate) fn left_rival(judgment: &Judgment) -> Option<Version> {
+    judgment.left.as_ref().filter(|left| left.has_served && !judgment.verdict.serves()).map(|left| left.version)
+}
+
+/// Returns the spec that a service would get if the judged one failed, and with which that one is therefore compared.
+pub(crate) fn rival<'v>(view: &'v View, service: &Service, judgment: &Judgment) -> Option<&'v Arc<ServiceSpec>> {
+    view.spec(service.id, left_rival(judgment).or(judgment.fallbacks.last().map(|fallback| fallback.version))?)
+}
+
 /// Returns the earlier spec if a container of it may run beside the replicas.
 pub(crate) fn comparable<'v>(draft: &Draft<'v>, service: &Service, judgment: &Judgment) -> Option<&'v Arc<ServiceSpec>> {
     let (view, spec) = (draft.view, &service.spec);
-    let earlier = view.spec(service.id, judgment.fallbacks.last()?.version)?;
+    let earlier = rival(view, service, judgment)?;
     let is_data_safe = data_mounts(earlier).next().is_none() || allows_older_image(view, spec);
     let can_overlap = |spec: &ServiceSpec| conflict(draft, spec).is_none() && spec.task.parent().is_none();
     let is_allowed = spec.update.order == UpdateOrder::StartFirst && !spec.mode.is_job() && spec.task.generic.is_empty();
