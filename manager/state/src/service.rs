@@ -193,7 +193,9 @@ fn skip_run(service: &mut Service, stamp: Stamp) {
 /// Starts the rollback from the spec version `left`, with the rollback settings of that spec.
 fn start_rollback(service: &mut Service, restores: Option<u64>, (left, config): (Version, UpdateConfig), stamp: Stamp) {
     let why = if service.author.message.is_empty() { String::new() } else { format!(": {}", service.author.message) };
-    let target = restores.map_or_else(|| "an earlier release".to_owned(), |number| format!("revision {number}"));
+    // The users of a stack that has releases do not know the revisions of its services.
+    let has_releases = service.judgment.is_some() && cluster_types::stack_of(&service.spec.labels).is_some();
+    let target = restores.filter(|_| !has_releases).map_or_else(|| "an earlier release".to_owned(), |number| format!("revision {number}"));
     let update = service.update.insert(UpdateStatus {
         state: UpdateState::RollbackStarted,
         target: service.spec_version,

@@ -92,7 +92,7 @@ pub(crate) fn healthy(snapshot: &Snapshot, service: &ServiceFacts, focus: &Focus
 
 /// Describes the service's update, unless it has completed.
 pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Finding> {
-    if let Some(finding) = failed_probation(snapshot, service) {
+    if let Some(finding) = failed_probation(snapshot, service).or_else(|| unexplained_failure(snapshot, service)) {
         return Some(finding);
     }
     let (name, update) = (service.name(), service.service.update.as_ref()?);
@@ -161,6 +161,21 @@ fn failed_probation(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Findi
         finding
             .with_step("return to the previous version", service.rollback_command())
             .with_step("or give this one another chance", format!("cluster service restart {name}")),
+    )
+}
+
+/// Describes a version whose containers fail for a cause that may be outside of it. A lack of nodes has its own finding.
+fn unexplained_failure(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Finding> {
+    let judgment = service.service.current_judgment().filter(|judgment| judgment.stays && !service.spec().mode.is_job())?;
+    let lacks_node = service.tasks().any(|task| task.should_run() && task.status.placement_error().is_some());
+    let fault = judgment.verdict.fault().filter(|fault| fault.kind == FaultKind::Interruption && !lacks_node)?;
+    let name = service.name();
+    let summary = format!("The last update of {name} does not work yet: {}.", snapshot.quote(&fault.reason));
+    let finding = Finding::new(FindingKind::UpdatePaused, Severity::Failing, name, summary);
+    Some(
+        as_failed_update(finding, snapshot, service, "is waiting for its cause to end")
+            .with_step("see what its containers lack", format!("cluster service logs {name}"))
+            .with_guided_step("or give the update up", service.rollback_command()),
     )
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cluster_types::evidence::{Diversion, PathReport, Quality};
 use cluster_types::verdict::{Comparison, ComparisonState, DEFAULT_PROBATION, Fallback, Fault, FaultKind, Judgment};
-use cluster_types::{Service, ServiceSpec, Task, TaskState};
+use cluster_types::{Service, ServiceSpec, Task, TaskState, Timestamp};
 
 use super::copies::{self, Role};
 use super::signs::{Signs, stopped_for_good};
@@ -77,8 +77,8 @@ pub(super) fn evaluate(draft: &mut Draft<'_>, service: &Service, judgment: &mut 
             if let Some(slow) = signs.slow.filter(|_| containers.fresh.is_some()) {
                 replace_if_stuck(draft, service, comparison, slow);
             }
+            let until = containers.end(draft, service, comparison, &signs);
             let fault = stopped.or_else(|| Trial { service, judgment, comparison, signs: &signs, containers }.fault(draft));
-            let until = if signs.paths.iter().any(is_one_sided) { comparison.since.plus(DEFAULT_PROBATION) } else { comparison.until };
             if fault.is_some() || draft.now <= until && !comparison.since.is_ahead_of(draft.now) {
                 return fault;
             }
@@ -151,7 +151,8 @@ impl<'v> Containers<'v> {
             state if state.is_terminal() && earlier.has_started() => return Err(ComparisonState::EarlierFailed),
             state if state.is_terminal() => return Err(ComparisonState::Impossible),
             // A health check may take long to pass.
-            TaskState::Starting if draft.now.since(since) < admission::start_timeout(service) => return Ok(None),
+            TaskState::Starting if draft.now.since(since) < service.spec.update.progress_deadline => return Ok(None),
+            TaskState::Starting => return Err(ComparisonState::EarlierFailed),
             _ => return waiting(),
         }
         let request = request_of(service, earlier_spec);
@@ -164,6 +165,15 @@ impl<'v> Containers<'v> {
         let fresh = fresh.filter(|task| lost_port((earlier, earlier_spec), (task, &service.spec)).is_none());
         let fresh = fresh.filter(|task| admission::of(draft, service, task, request.as_ref(), since).has_passed());
         Ok(answer.filter(Admission::has_passed).map(|_| Self { earlier, earlier_spec, copy, fresh }))
+    }
+
+    /// Returns when the comparison ends, unless it shows a fault before.
+    fn end(&self, draft: &Draft<'_>, service: &Service, comparison: Comparison, signs: &Signs<'_>) -> Timestamp {
+        let planned = comparison.until.plus(self.earlier.life.ran.unwrap_or_default().since(comparison.since));
+        let is_starting = comparison.is_of_start && copies::task(draft.view, self.copy).is_some_and(|task| !task.status.is_serving());
+        let for_start = is_starting.then(|| comparison.since.plus(service.spec.update.progress_deadline + MIN_LENGTH));
+        let for_requests = signs.paths.iter().any(is_one_sided).then(|| comparison.since.plus(DEFAULT_PROBATION));
+        for_start.into_iter().chain(for_requests).fold(planned, Timestamp::max)
     }
 
     /// Returns the requests that the routers must send to the containers. They use the ports of the current routes.

@@ -1,12 +1,16 @@
 //! Finds a replica whose start takes so long that the earlier version should be tried beside it.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use cluster_types::verdict::{Judgment, Verdict};
 use cluster_types::{Service, Task, TaskState};
 
 use crate::base::draft::Draft;
-use crate::services::{admission, exits, witness};
+use crate::services::{admission, blame, exits, witness};
+
+/// How soon a task whose health check has no result yet is looked at again.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Returns whether a task was running when its version began to serve.
 pub(super) fn has_served(judgment: &Judgment, task: &Task) -> bool {
@@ -19,11 +23,18 @@ pub(super) fn slow_task<'v>(draft: &mut Draft<'v>, service: &Service, judgment: 
         return None;
     }
     let view = draft.view;
-    let running = view.tasks_of_service(service.id).filter(|task| task.should_run() && task.status.state == TaskState::Running);
-    running.filter(|task| exits::is_own(view, service, task) && !has_served(judgment, task)).find(|task| {
-        let is_awaited =
-            !task.status.is_serving() || exits::has_working_predecessor(view, task) || admission::is_refused(draft, service, task);
+    let is_started = |task: &Task| task.should_run() && matches!(task.status.state, TaskState::Starting | TaskState::Running);
+    let started = view.tasks_of_service(service.id).filter(|task| is_started(task));
+    started.filter(|task| exits::is_own(view, service, task) && !has_served(judgment, task)).find(|task| {
         let limit = admission::time_limit(draft, service, task);
+        // A task stays in this state until its health check has a result.
+        if task.status.state == TaskState::Starting {
+            let due = task.meta.updated.or_long_ago(draft.now).plus(limit / 2);
+            draft.judge_at(due.max(draft.now.plus(RECHECK_INTERVAL)), service.id);
+            return due <= draft.now;
+        }
+        let is_awaited =
+            !task.status.is_serving() || blame::has_working_predecessor(view, task) || admission::is_refused(draft, service, task);
         is_awaited && admission::is_past(draft, service, task, limit / 2)
     })
 }

@@ -26,6 +26,9 @@ use crate::services::{admission, explain, side_by_side};
 /// How long the earlier version must outlive a crash.
 const SURVIVAL: Duration = Duration::from_secs(2);
 
+/// How long the fresh container must keep failing to start. An outage may come and go, and spare the earlier version by luck.
+const PERSISTENCE: Duration = Duration::from_secs(10);
+
 /// How long a container may take to exit after its cause.
 const EXIT_LAG: Duration = Duration::from_secs(1);
 
@@ -207,7 +210,8 @@ impl Trial<'_, '_> {
     /// Returns the last output of the fresh container, or `None` until its node has replied.
     fn fresh_output(&self, draft: &mut Draft<'_>) -> Option<String> {
         let topic = Topic::Output(self.comparison.index);
-        if let Some(reply) = admission::replies(draft, self.service, topic)?.last() {
+        let Some(replies) = admission::replies(draft, self.service, topic) else { return Some(String::new()) };
+        if let Some(reply) = replies.last() {
             return Some(reply.output().to_owned());
         }
         let task = copies::task(draft.view, self.containers.copy);
@@ -238,7 +242,7 @@ impl Trial<'_, '_> {
         for crash in Vec::from_iter(of_replicas.chain(of_copy)) {
             let ended = crash.life.ended?;
             let is_witnessed = match is_failed_start(draft, self.service, crash) {
-                true => self.is_witnessed_start(crash, connected),
+                true => self.is_witnessed_start(draft, crash, connected),
                 false => ended > ran,
             };
             if !is_witnessed {
@@ -271,10 +275,19 @@ impl Trial<'_, '_> {
     }
 
     /// Returns whether a start has failed under the conditions in which the earlier version had made its connections by a time.
-    fn is_witnessed_start(&self, crash: &Task, connected: Timestamp) -> bool {
-        // An outage may have been over by then, or may have begun later. The fresh container has been trying all along.
-        let is_timely = crash.service != self.service.id || crash.life.ran.or(crash.life.ended) <= Some(connected.plus(START_WINDOW));
-        self.comparison.is_of_start && is_timely && crash.life.ended > Some(connected.plus(EXIT_LAG))
+    fn is_witnessed_start(&self, draft: &Draft<'_>, crash: &Task, connected: Timestamp) -> bool {
+        if !self.comparison.is_of_start {
+            return false;
+        }
+        if crash.service != self.service.id {
+            let mut attempts = draft.view.tasks_of_service(crash.service);
+            let has_worked = attempts.any(|task| has_answered(draft, self.service, task) == Some(true));
+            return !has_worked && crash.life.ended > Some(connected.plus(PERSISTENCE));
+        }
+        // Without a probe, a replica may have worked until it got a request, which the fresh container never gets.
+        let is_unprobed = has_answered(draft, self.service, crash).is_none();
+        let is_timely = crash.life.ran.or(crash.life.ended) <= Some(connected.plus(START_WINDOW));
+        is_unprobed && is_timely && crash.life.ended > Some(connected.plus(EXIT_LAG))
     }
 
     fn is_heard_after(&self, draft: &mut Draft<'_>, node: cluster_types::NodeId, at: Timestamp) -> bool {
@@ -289,13 +302,19 @@ impl Trial<'_, '_> {
     /// Returns a container that does not pass its checks, although the earlier version has for long enough.
     fn health(&self, draft: &mut Draft<'_>) -> Option<(String, String)> {
         let (earlier, other) = (self.containers.earlier, self.other());
-        let fresh = copies::task(draft.view, self.containers.copy).filter(|task| task.status.state == TaskState::Running);
+        let fresh = copies::task(draft.view, self.containers.copy);
+        let is_late = draft.now.since(self.comparison.since) >= self.service.spec.update.progress_deadline;
+        if is_late && self.comparison.is_of_start && fresh.is_some_and(|task| task.status.state == TaskState::Starting) {
+            return Some((format!("a new container is not ready, while {other} works"), self.fresh_output(draft)?));
+        }
+        let fresh = fresh.filter(|task| task.status.state == TaskState::Running);
         let counts = |task: &&Arc<Task>| self.comparison.is_of_start || has_answered(draft, self.service, task) == Some(true);
         if let Some(task) = fresh.filter(counts).filter(|_| self.containers.fresh.is_none() && self.is_earlier_calm(draft)) {
             let closed =
                 lost_port((earlier, self.containers.earlier_spec), (task, &self.service.spec)).filter(|_| task.status.is_serving());
             if let Some(port) = closed {
-                let (condition, output) = admission::overdue_port(draft, self.service, task, port)?;
+                let (condition, _) = admission::overdue_port(draft, self.service, task, port)?;
+                let output = self.fresh_output(draft)?;
                 return Some((format!("a new container is {condition}, while {other} works"), output));
             }
             let request = admission::request(&self.service.spec);

@@ -1,7 +1,8 @@
 //! Tells the failures that a version has caused from those that any version would have had.
 //!
 //! A version is not to blame for a fault of its host, nor for a failure while something that it needs is down. It
-//! needs the services in its `depends_on`, theirs in turn, and the databases of its stack.
+//! needs the services in its `depends_on`, theirs in turn, and the databases of its stack. It may also need the new
+//! version of any service of its release.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -9,7 +10,7 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::verdict::Judgment;
-use cluster_types::{Cause, NodeState, Service, ServiceSpec, Task, TaskState, Timestamp, bug, stack_of};
+use cluster_types::{Cause, NodeState, Service, ServiceSpec, Task, TaskState, Timestamp, UpdateState, bug, stack_of};
 
 use crate::base::constraint;
 use crate::base::draft::Draft;
@@ -59,8 +60,34 @@ pub(crate) fn of_exit(draft: &mut Draft<'_>, service: &Service, task: &Task) -> 
     if service.spec.release_policy().is_none() && service.spec.compose().is_none() {
         return Blame::Version;
     }
+    if let Some(other) = unfinished_sibling(draft.view, service, task).filter(|_| has_working_predecessor(draft.view, task)) {
+        return Blame::Circumstances(format!("{} was being updated", other.spec.name));
+    }
     let ended = task.life.ended.unwrap_or(task.meta.updated).or_long_ago(draft.now);
     of_failure(draft, service, task, ended)
+}
+
+/// Returns whether an older task serves in the slot of a task.
+pub(crate) fn has_working_predecessor(view: &View, task: &Task) -> bool {
+    let works = |old: &Task| old.spec_version < task.spec_version && old.should_run() && old.status.is_serving();
+    view.tasks_of_slot(task.service, task.slot).any(|old| old.replica() == task.replica() && works(old))
+}
+
+/// Returns another service of the same release whose old version still had requests when a task was created. The task may
+/// need the new one. A service that fails itself, or that waits for this one, is no excuse.
+fn unfinished_sibling<'v>(view: &'v View, service: &Service, task: &Task) -> Option<&'v Arc<Service>> {
+    let number = service.judgment.as_ref()?.release?;
+    let (_, release) = releases::find(view, stack_of(&service.spec.labels)?, number)?;
+    let needs = |one: &Service, other: &Service| dependencies(view, one).iter().any(|it| it.id == other.id);
+    let is_unfinished = |other: &&Arc<Service>| {
+        let Some(update) = other.update.as_ref().filter(|update| !update.state.is_rollback()) else { return false };
+        let new = || view.tasks_of_service(other.id).filter(|task| task.spec_version > update.base);
+        let is_advancing =
+            new().any(|task| task.holds_resources()) && (needs(service, other) || new().all(|task| task.life.ended.is_none()));
+        update.state == UpdateState::Updating && is_advancing || update.completed.is_some_and(|at| at > task.meta.created)
+    };
+    let others = release.changed.keys().filter_map(|name| view.service_by_name(name));
+    others.filter(|other| other.id != service.id && !needs(other, service)).find(is_unfinished)
 }
 
 /// Returns what has caused a failure that a task has shown at a time.

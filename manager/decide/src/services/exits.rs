@@ -10,7 +10,7 @@ use cluster_state::View;
 use cluster_types::verdict::Judgment;
 use cluster_types::{Service, Task, TaskState};
 
-use super::witness;
+use super::{blame, witness};
 use crate::base::draft::Draft;
 
 /// A worker that exits with 0 after this long has done so on purpose, for example to free its memory.
@@ -43,7 +43,7 @@ pub(crate) fn judgment_of<'s>(draft: &Draft<'_>, service: &'s Service, task: &Ta
     let follows_change = task.life.ended >= Some(judgment.began) && (update.is_some() || !judgment.fallbacks.is_empty());
     let has_had_requests = !service.spec.routes.is_empty() && update.is_none_or(|it| it.has_answered || it.state.is_rollback());
     // A task gets no requests while the old one of its slot works.
-    let is_weighed = || match has_working_predecessor(draft.view, task) {
+    let is_weighed = || match blame::has_working_predecessor(draft.view, task) {
         true => witness::is_needed(draft, service),
         false => has_had_requests || witness::can_compare(draft, service, judgment),
     };
@@ -60,10 +60,4 @@ pub(crate) fn left_to_judge<'v>(draft: &Draft<'v>, service: &Service) -> Vec<&'v
 /// Returns whether an exit that was left to the judge says nothing against its version.
 pub(crate) fn is_dismissed(service: &Service, judgment: &Judgment, task: &Task) -> bool {
     task.life.ended_at <= judgment.dismissed || !is_crash(service, judgment, task)
-}
-
-/// Returns whether an older task serves in the slot of a task.
-pub(crate) fn has_working_predecessor(view: &View, task: &Task) -> bool {
-    let works = |old: &Task| old.spec_version < task.spec_version && old.should_run() && old.status.is_serving();
-    view.tasks_of_slot(task.service, task.slot).any(|old| old.replica() == task.replica() && works(old))
 }

@@ -206,7 +206,9 @@ pub(super) fn paused(name: &str, update: &UpdateStatus, step: &ProgressUpdate) -
 pub(super) fn rolled_back(service: &Service, why: &str, step: &ProgressUpdate) -> Failure {
     let name = &service.spec.name;
     let failure = Failure::new("E0305", format!("{name} was rolled back: {why}")).exit(Exit::RolledBack);
-    let now = service.history.last().and_then(|revision| Some((revision.number, revision.restores?)));
+    // The users of a stack know its releases, and not the revisions of its services.
+    let last = service.history.last().filter(|_| cluster_types::stack_of(&service.spec.labels).is_none());
+    let now = last.and_then(|revision| Some((revision.number, revision.restores?)));
     let now = now.map(|(number, restores)| format!(". Revision {number} was created to restore revision {restores}")).unwrap_or_default();
     with_causes(failure, &step.ended)
         .fix(investigation_hint(name, step, "the revisions: cluster service history"))

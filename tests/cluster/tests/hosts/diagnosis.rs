@@ -220,7 +220,7 @@ fn the_views_agree_on_the_faults_of_releases() {
     }
     project.write("compose.yaml", &file("'false'"));
     assert!(project.try_run(&lab, "m1", "deploy").err.contains("was rolled back, because app-site failed"));
-    views.expect(&lab, "app-site", "rolled-back", "service history");
+    views.expect(&lab, "app-site", "rolled-back", "history -p app");
     visitor.kill().and_then(|()| visitor.wait()).unwrap();
 }
 

@@ -262,6 +262,7 @@ fn an_outage_that_only_new_containers_meet_undoes_nothing(script: &str) {
     set_outside(&lab, 500);
     let deployed = deploy_client(&lab, &project, 2, script);
     assert!(deployed.code == 7 && deployed.err.contains("previous version"), "{deployed:?}");
+    lab.until("it is a problem", || lab.try_run("m1", &["status"]).out.contains("the update of service shop-site failed").then_some(()));
     set_outside(&lab, 200);
     lab.until("it succeeds", || {
         assert_eq!(status_of(&lab, "GET", "index.cgi"), "200");
@@ -282,4 +283,33 @@ fn containers_that_wait_forever_for_a_connection_undo_nothing() {
 #[test]
 fn containers_that_serve_errors_for_lack_of_a_connection_undo_nothing() {
     an_outage_that_only_new_containers_meet_undoes_nothing("touch /www/unconnected");
+}
+
+#[test]
+fn a_container_that_needs_the_new_version_of_another_service_gets_it() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    for (stack, options) in [("declared", "depends_on: [api]"), ("undeclared", "")] {
+        let project = Project::new(&lab, stack);
+        for release in [1, 2] {
+            project.write("start", &format!("#!/bin/sh\nwget -qO- http://api/version | grep -q {release} && exec serve\nexit 1\n"));
+            project.write("Dockerfile", &format!("FROM web\nCOPY --chmod=755 start /\nRUN echo {release} >/www/version\n"));
+            let command = if release == 1 { "serve" } else { "/start" };
+            let site = format!("build: ., command: {command}, x-route: 'http://{stack}.test', {options}");
+            let api = "build: ., deploy: {update_config: {monitor: 15s}}";
+            project.write("compose.yaml", &format!("services:\n  api: {{{api}}}\n  site: {{{site}}}\n"));
+            project.run_ok(&lab, "m1", "deploy");
+        }
+    }
+}
+
+#[test]
+fn a_release_whose_health_check_fails_for_its_whole_start_period_is_undone() {
+    let lab = Lab::cluster(&["m1"], &[]);
+    let project = Project::new(&lab, "shop");
+    for (test, code) in [("true", 0), ("false", 8)] {
+        let check = format!("healthcheck: {{test: '{test}', interval: 1s, start_interval: 1s, start_period: 55s}}");
+        project.write("compose.yaml", &format!("services:\n  site: {{image: web, {check}}}\n"));
+        let deployed = project.try_run(&lab, "m1", "deploy");
+        assert_eq!(deployed.code, code, "{deployed:?}");
+    }
 }

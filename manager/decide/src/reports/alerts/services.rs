@@ -29,12 +29,12 @@ pub(super) fn conditions(view: &View, readings: &Readings, now: Timestamp) -> Ve
     of_services.chain(releases::all_latest(view).into_iter().filter_map(|stored| undone_release(view, stored, now))).collect()
 }
 
-/// Describes a release that was undone after it had succeeded, if no update of the failed service shows that. It was
+/// Describes a release that was undone, if no update of the failed service shows that. It was
 /// a job, or the undoing has removed it.
 fn undone_release(view: &View, (named, release): Stored<'_>, now: Timestamp) -> Option<Condition> {
     let (result, stack, number) = (&release.result, &release.stack, release.number);
     let is_shown = view.service_by_name(&result.service).is_some_and(|service| !service.spec.mode.is_job());
-    let is_news = result.had_succeeded && result.state.has_returned() && now.since(named.meta.updated) < minutes(10);
+    let is_news = !result.service.is_empty() && result.state.has_returned() && now.since(named.meta.updated) < minutes(10);
     let summary = format!("release {number} of {stack} was undone, because {} failed", result.service);
     let condition = Condition::new(Rule::UpdateFailed, ("service", &result.service), summary).details([result.reason.clone()]);
     (is_news && !is_shown).then(|| condition.output(&result.output).next(format!("cluster history -p {stack} {number}")))

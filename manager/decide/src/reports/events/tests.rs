@@ -166,6 +166,6 @@ fn a_comparison_is_an_event_of_its_service_and_a_stack_names_no_revision() {
     }
     let lines = lines(&mut bed);
     let has = |text: &str| lines.iter().any(|line| line.contains(text));
-    assert!(has("shop-web may be broken: comparing") && has("shop-web rolled back: image broken -> web:1"), "{lines:?}");
+    assert!(has("shop-web may be broken: comparing") && has("rolling back to an earlier release"), "{lines:?}");
     assert!(!has("earlier-") && !has("current-") && !has("revision"), "{lines:?}");
 }

@@ -85,7 +85,7 @@ fn stall(draft: &mut Draft<'_>, service: &Service, config: UpdateConfig, status:
         draft.wake(deadline, service.id);
         return None;
     }
-    if task.status.state == TaskState::Running
+    if task.status.state >= TaskState::Starting
         && probation::applies_to(&service.spec)
         && !admission::counts_as_failure(draft, service, task)
     {

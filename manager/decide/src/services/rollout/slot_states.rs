@@ -28,7 +28,7 @@ const RETRY_DELAY: Duration = Duration::from_millis(500);
 const EXCUSED_RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// The longest wait between the attempts that the judge weighs. Until then, it is a tenth of the update's age.
-const MAX_RETRY_DELAY: Duration = Duration::from_secs(10);
+const MAX_RETRY_DELAY: Duration = Duration::from_secs(300);
 
 /// How long the judge may need to begin a comparison after a crash.
 const SUSPICION_LAG: Duration = Duration::from_secs(3);
