@@ -12,9 +12,10 @@ use crate::services::{admission, blame, exits, witness};
 /// How soon a task whose health check has no result yet is looked at again.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// Returns whether a task was running when its version began to serve.
+/// Returns whether a task was running when its version began to serve. No update has admitted one that replaces a failed
+/// task, so that one may still have been loading.
 pub(super) fn has_served(judgment: &Judgment, task: &Task) -> bool {
-    matches!(judgment.verdict, Verdict::Observing { since, .. } if task.life.ran.is_some_and(|ran| ran <= since))
+    task.failures == 0 && matches!(judgment.verdict, Verdict::Observing { since, .. } if task.life.ran.is_some_and(|ran| ran <= since))
 }
 
 /// Returns a new task that has used half of the time in which it must become ready, if its failure needs a witness.
