@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use cluster_types::alert::Rule;
 use cluster_types::verdict::FaultKind;
-use cluster_types::{HealthState, NodeState, ServiceState, Task, TaskState, UpdateCause, UpdateStatus, stack_of};
+use cluster_types::{HealthState, NodeState, ServiceState, Task, TaskState, UpdateCause, UpdateStatus};
 
 use crate::crashes::{MEMORY, MIN_STABLE_TIME, is_recent_crash};
 use crate::exits::last_failure;
@@ -98,7 +98,8 @@ pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Find
     let (name, update) = (service.name(), service.service.update.as_ref()?);
     let report = |kind, severity, summary: String| Finding::new(kind, severity, name, summary);
     let (noun, detail) = (if update.state.is_rollback() { "rollback" } else { "update" }, snapshot.quote(update.detail()));
-    let progress = format!("{} of {} run the new version.", service.updated, count(service.counts.desired, "replica"));
+    let version = if update.state.is_rollback() { "earlier" } else { "new" };
+    let progress = format!("{} of {} run the {version} version.", service.updated, count(service.counts.desired, "replica"));
     let (rollback, resume) = (service.rollback_command(), format!("cluster rollout resume {name}"));
     let is_by_user = service.service.update_cause() == Some(UpdateCause::User);
     let finding = match service.state {
@@ -192,8 +193,7 @@ fn rolled_back(snapshot: &Snapshot, service: &ServiceFacts, update: &UpdateStatu
     // A rollback that a user has started is not a problem.
     let is_news = stored.history.last().is_some_and(|last| last.author.is_automatic_rollback() && snapshot.now.since(last.at) < MEMORY);
     let finding = finding.with_attention(if is_news { Attention::Alert } else { Attention::None });
-    // A service of a stack has a judgment if the stack has releases.
-    match stack_of(&stored.spec.labels).filter(|_| stored.judgment.is_some()) {
+    match &service.undone_in {
         Some(stack) => finding.with_guided_step("list the releases", format!("cluster history -p {stack}")),
         None => finding.with_evidence(restored).with_guided_step("list the revisions", format!("cluster service history {name}")),
     }

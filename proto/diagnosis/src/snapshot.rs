@@ -31,6 +31,8 @@ pub struct ServiceFacts {
     pub service: Arc<Service>,
     /// The stack whose rollback would undo the service's last revision, together with the rest of its release.
     pub released_with: Option<String>,
+    /// The stack whose history lists the change that the service's last rollback has undone.
+    pub undone_in: Option<String>,
     /// All its tasks. Those that are pending have the scheduler's reason.
     pub tasks: Vec<Arc<Task>>,
     /// The numbers of its tasks.

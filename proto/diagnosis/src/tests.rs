@@ -50,6 +50,7 @@ impl Snapshot {
             service: Arc::new(service),
             state: ServiceState::Ok,
             released_with: None,
+            undone_in: None,
             tasks,
             counts,
             updated,

@@ -109,12 +109,16 @@ pub(crate) fn stack_to_roll_back<'s>(view: &View, service: &'s Service, revision
     (service.revision_of(changed.since) == revision).then_some(stack)
 }
 
-/// Returns how users know a revision of a service: as the release that has made it, if one has.
-pub(crate) fn name_of(view: &View, service: &Service, revision: u64) -> String {
+/// Returns the release that has made a revision of a service.
+pub(crate) fn maker_of<'v>(view: &'v View, service: &'v Service, revision: u64) -> Option<&'v Release> {
     let has_made_it =
         |release: &&Release| release.changed.get(&service.spec.name).is_some_and(|it| service.revision_of(it.since) == revision);
-    let releases = stack_of(&service.spec.labels).into_iter().flat_map(|stack| view.releases_of(stack));
-    match releases.map(|(_, release)| release).find(has_made_it) {
+    view.releases_of(stack_of(&service.spec.labels)?).map(|(_, release)| release).find(has_made_it)
+}
+
+/// Returns how users know a revision of a service: as the release that has made it, if one has.
+pub(crate) fn name_of(view: &View, service: &Service, revision: u64) -> String {
+    match maker_of(view, service, revision) {
         Some(release) => format!("release {}", release.number),
         None => format!("revision {revision}"),
     }

@@ -16,7 +16,7 @@ use crate::base::constraint::is_eligible;
 use crate::base::stale::needs_restart;
 use crate::queries::backups::repositories_of;
 use crate::queries::job_order::awaited_job;
-use crate::queries::releases::stack_to_roll_back;
+use crate::queries::releases::{maker_of, stack_to_roll_back};
 use crate::queries::targets::have_moved;
 use crate::queries::users::{bound_volumes, is_awaiting_start, may_start_empty};
 use crate::services::counts;
@@ -64,9 +64,12 @@ fn service_facts(view: &View, service: &Arc<Service>, readings: &Readings, now: 
     let (state, updated) = (ServiceState::of(service, counts), counts::updated_tasks(view, service));
     let activities = tasks.iter().filter_map(|task| Some((task.id, readings.activity(task.id)?))).collect();
     let released_with = service.history.last().and_then(|last| stack_to_roll_back(view, service, last.number)).map(str::to_owned);
+    let undone = service.update.as_ref().filter(|update| update.state.is_rollback()).map(|update| service.revision_of(update.base));
+    let undone_in = undone.and_then(|revision| maker_of(view, service, revision)).map(|release| release.stack.clone());
     ServiceFacts {
         service: Arc::clone(service),
         released_with,
+        undone_in,
         tasks,
         counts,
         state,
