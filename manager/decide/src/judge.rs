@@ -196,6 +196,9 @@ fn recover(draft: &mut Draft<'_>, service: &Service, judgment: &mut Judgment) {
     if !judgment.stays {
         return;
     }
+    if policy::resume_if_recovered(draft, service) {
+        return reopen(draft, judgment);
+    }
     let is_resumed = service.update.as_ref().is_some_and(|update| update.state == UpdateState::Updating && update.fault.is_none());
     let was_interrupted = judgment.verdict.fault().is_some_and(|fault| fault.kind == FaultKind::Interruption);
     let shown = if was_interrupted { watch_early(draft, service, judgment) } else { None };

@@ -13,9 +13,13 @@ use crate::base::draft::Draft;
 use crate::planning::release::{Refusal, rollback};
 use crate::queries::releases;
 use crate::services::rollout::failures::noun;
+use crate::services::{admission, exits};
 
 /// How soon a return that waits for a node or a job is tried again.
 pub(super) const RETRY_INTERVAL: Duration = Duration::from_millis(250);
+
+/// How long all replicas must have run before a failed update counts as recovered.
+const RECOVERY_TIME: Duration = Duration::from_secs(30);
 
 /// Returns the fault that stops the update to a service's current spec.
 pub(super) fn fault_of_update(service: &Service) -> Option<&Fault> {
@@ -137,4 +141,32 @@ pub(super) fn stay(draft: &mut Draft<'_>, service: &Service, remark: &str) {
     if let Some(judgment) = service.current_judgment().filter(|judgment| !judgment.stays && judgment.verdict.fault().is_some()) {
         draft.push(Change::Service(service.id, ServiceStep::Judged(Box::new(Judgment { stays: true, ..judgment.clone() }))));
     }
+}
+
+/// Resumes an update that a fault has paused, once all replicas work with its version. The pause then protects none of them.
+/// Returns whether it has.
+pub(super) fn resume_if_recovered(draft: &mut Draft<'_>, service: &Service) -> bool {
+    let is_failed = service.spec.release_policy().is_some() && fault_of_update(service).is_some();
+    let Some(update) = service.update.as_ref().filter(|_| is_failed && has_recovered(draft, service)) else { return false };
+    let state = if update.state.is_rollback() { UpdateState::RollbackStarted } else { UpdateState::Updating };
+    let (index, now) = (draft.view.index(), draft.now);
+    let mut status = UpdateStatus { state, fault: None, failed: 0, counted: index, forgiven: index, progressed: now, ..update.clone() };
+    status.describe("", "resumed, because all replicas have recovered");
+    draft.update(service.id, status);
+    true
+}
+
+fn has_recovered(draft: &mut Draft<'_>, service: &Service) -> bool {
+    let (view, now, request) = (draft.view, draft.now, admission::request(&service.spec));
+    let wanted = Vec::from_iter(view.tasks_of_service(service.id).filter(|task| task.should_run()));
+    if !wanted.iter().all(|task| exits::is_own(view, service, task) && task.status.is_serving()) {
+        return false;
+    }
+    let Some(last_start) = wanted.iter().filter_map(|task| task.life.ran).max() else { return false };
+    let due = last_start.or_long_ago(now).plus(RECOVERY_TIME);
+    if due > now {
+        draft.judge_at(due, service.id);
+        return false;
+    }
+    wanted.iter().all(|task| admission::of(draft, service, task, request.as_ref(), task.meta.created).has_passed())
 }

@@ -16,6 +16,9 @@ use crate::planning::release::undo::Undo;
 use crate::planning::release::{self, sign_on};
 use crate::queries::releases::{self, Stored};
 
+/// What the result of a release says if the version to which it has returned needed several attempts.
+const BOTH_FAILED: &str = "The earlier version failed too at first, so this release may work if you deploy it again.";
+
 /// Decides what has become of a stack's releases.
 pub(super) fn decide(draft: &mut Draft<'_>, stack: &str) {
     let view = draft.view;
@@ -161,7 +164,8 @@ fn conclude(draft: &mut Draft<'_>, stored: Stored<'_>) {
         }
         // The last note says why the undoing had failed.
         (UndoFailed, ..) if is_done => {
-            ReleaseResult { state: Undone, notes: before.notes.split_last().map(|(_, notes)| notes.to_vec()).unwrap_or_default(), ..before }
+            let others = before.notes.split_last().map(|(_, notes)| notes).unwrap_or_default();
+            ReleaseResult { state: Undone, notes: [others, &[BOTH_FAILED.to_owned()]].concat(), ..before }
         }
         _ => return,
     };

@@ -81,6 +81,8 @@ fn a_manual_update_that_answers_worse_gets_no_request() {
         update.try_wait().unwrap()
     });
     assert_eq!(exit.code(), Some(8), "{:?}", update.wait_with_output());
+    let why = lab.try_run("m1", &["why", "shop-site"]).out;
+    assert!(why.contains("cluster service history shop-site") && !why.contains("cluster history"), "{why}");
 }
 
 /// Writes a project whose image serves on port 4000, and whose first page has a status.
@@ -242,15 +244,15 @@ fn a_release_that_fails_like_its_predecessor_succeeds_only_when_it_answers() {
     lab.until("it succeeds", || (results(&lab, "m1", "shop") == ["succeeded", "succeeded"]).then_some(()));
 }
 
-/// Deploys two replicas that run a script at their start if the status in `/outside/status` is not 200.
-fn deploy_client(lab: &Lab, project: &Project, release: u8, script: &str) -> cluster_lab::CommandOutput {
+/// Deploys replicas that run a script at their start if the status in `/outside/status` is not 200.
+fn deploy_client(lab: &Lab, project: &Project, release: u8, script: &str, options: &str) -> cluster_lab::CommandOutput {
     project.write("start", &format!("#!/bin/sh\ngrep -q 200 /outside/status || {{ {script}; }}\nexec serve\n"));
     project.write("index.cgi", "#!/bin/sh\n[ ! -e /www/unconnected ] || echo Status: 500 Unconnected\necho\n");
     let files = "COPY --chmod=755 start /\nCOPY --chmod=755 index.cgi /www/cgi-bin/";
     project.write("Dockerfile", &format!("FROM web\n{files}\nRUN echo {release} >/www/version\nENTRYPOINT [\"/start\"]\n"));
     let mounts = format!("['{}:/outside:ro']", lab.directory().join("outside").display());
-    let update = "deploy: {replicas: 2}, x-update-progress-deadline: 10s";
-    project.write("compose.yaml", &format!("services:\n  site: {{build: ., x-route: 'http://shop.test', volumes: {mounts}, {update}}}\n"));
+    let site = format!("build: ., x-route: 'http://shop.test', volumes: {mounts}, x-update-progress-deadline: 10s, {options}");
+    project.write("compose.yaml", &format!("services:\n  site: {{{site}}}\n"));
     project.try_run(lab, "m1", "deploy")
 }
 
@@ -258,9 +260,9 @@ fn an_outage_that_only_new_containers_meet_undoes_nothing(script: &str) {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let project = Project::new(&lab, "shop");
     set_outside(&lab, 200);
-    assert_eq!(deploy_client(&lab, &project, 1, script).code, 0);
+    assert_eq!(deploy_client(&lab, &project, 1, script, "deploy: {replicas: 2}").code, 0);
     set_outside(&lab, 500);
-    let deployed = deploy_client(&lab, &project, 2, script);
+    let deployed = deploy_client(&lab, &project, 2, script, "deploy: {replicas: 2}");
     assert!(deployed.code == 7 && deployed.err.contains("previous version"), "{deployed:?}");
     lab.until("it is a problem", || lab.try_run("m1", &["status"]).out.contains("the update of service shop-site failed").then_some(()));
     set_outside(&lab, 200);
@@ -283,6 +285,53 @@ fn containers_that_wait_forever_for_a_connection_undo_nothing() {
 #[test]
 fn containers_that_serve_errors_for_lack_of_a_connection_undo_nothing() {
     an_outage_that_only_new_containers_meet_undoes_nothing("touch /www/unconnected");
+}
+
+#[test]
+fn a_return_that_meets_an_outage_completes_after_it() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let (project, options) =
+        (Project::new(&lab, "shop"), "deploy: {update_config: {order: stop-first}, rollback_config: {order: stop-first}}");
+    set_outside(&lab, 200);
+    assert_eq!(deploy_client(&lab, &project, 1, "exit 1", options).code, 0);
+    set_outside(&lab, 500);
+    let deployed = deploy_client(&lab, &project, 2, "exit 1", options);
+    assert!(deployed.code == 7 && deployed.err.contains("does not work either"), "{deployed:?}");
+    let why = lab.try_run("m1", &["why", "shop-site"]).out;
+    assert!(why.contains("run the earlier version"), "{why}");
+    set_outside(&lab, 200);
+    lab.until("the site answers", || (status_of(&lab, "GET", "index.cgi") == "200").then_some(()));
+    lab.until("the return completes", || (results(&lab, "m1", "shop") == ["succeeded", "undone"]).then_some(()));
+    assert!(cluster(&lab, "history -p shop 2").contains("deploy it again"));
+}
+
+#[test]
+fn a_release_that_a_migration_has_undone_is_a_problem() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "shop");
+    for (status, code) in [(0, 0), (1, 8)] {
+        let migrate = format!("image: web, restart: 'no', command: sh -c 'exit {status}'");
+        let site = "image: web, depends_on: {migrate: {condition: service_completed_successfully}}";
+        project.write("compose.yaml", &format!("services:\n  migrate: {{{migrate}}}\n  site: {{{site}}}\n"));
+        let deployed = project.try_run(&lab, "m1", "deploy");
+        assert_eq!(deployed.code, code, "{deployed:?}");
+    }
+    let problem = "release 2 of shop was undone, because shop-migrate failed";
+    lab.until("it is a problem", || lab.try_run("m1", &["status"]).out.contains(problem).then_some(()));
+}
+
+#[test]
+fn a_container_that_never_listens_fails_its_release_with_its_output() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "shop");
+    for (command, code) in [("serve", 0), ("sh -c 'echo loading the catalog; exec sleep 999'", 8)] {
+        let site = format!("image: web, init: true, command: {command}, x-route: 'http://shop.test', x-update-progress-deadline: 10s");
+        project.write("compose.yaml", &format!("services:\n  site: {{{site}}}\n"));
+        let deployed = project.try_run(&lab, "m1", "deploy");
+        assert_eq!(deployed.code, code, "{deployed:?}");
+    }
+    let history = cluster(&lab, "history -p shop 2");
+    assert!(history.lines().any(|line| line.starts_with("Output:") && line.contains("loading the catalog")), "{history}");
 }
 
 #[test]

@@ -198,3 +198,39 @@ fn a_release_on_top_of_a_broken_one_does_not_excuse_it() {
     run_for(&mut bed, 90);
     assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone, Undone], "web:1"));
 }
+
+/// Deploys two versions of a single replica with a volume. Neither can start during the second deploy, but both can afterward.
+fn recover_from_outage(allows_older_image: bool) -> Testbed {
+    let mut bed = cluster();
+    let stack = |image| changed(image, |spec| spec.release_policy_mut().allows_older_image = Some(allows_older_image));
+    begin_deploy(&mut bed, &stack("db:1"));
+    finish(&mut bed);
+    bed.broken.insert("db:2".to_owned());
+    begin_deploy(&mut bed, &stack("db:2"));
+    let id = bed.view().service_by_name("shop-db").unwrap().id;
+    let first = bed.view().tasks_of_service(id).map(|task| task.id).next().unwrap();
+    while bed.view().task(first).is_some_and(|task| task.should_run()) {
+        run_for(&mut bed, 1);
+    }
+    bed.broken.insert("db:1".to_owned());
+    run_for(&mut bed, 120);
+    assert_eq!(results(&bed), [Succeeded, if allows_older_image { UndoFailed } else { Failed }]);
+    bed.broken.clear();
+    run_for(&mut bed, 180);
+    bed
+}
+
+#[test]
+fn a_failed_return_completes_when_the_earlier_version_recovers() {
+    let bed = recover_from_outage(true);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "db:1"));
+    let view = bed.view();
+    let notes = &crate::queries::releases::latest(&view, "shop").unwrap().1.result.notes;
+    assert!(notes.last().unwrap().contains("deploy it again"), "{notes:?}");
+}
+
+#[test]
+fn a_failed_release_that_stays_succeeds_when_it_recovers() {
+    let bed = recover_from_outage(false);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Succeeded], "db:2"));
+}
