@@ -12,7 +12,7 @@ tests = parser.add_subparsers(required=True)
 of_broken = tests.add_parser("broken")
 of_broken.add_argument("names", nargs="*", help="the defects or single cases to try, or none for all defects")
 of_broken.add_argument("--all", action="store_true", help="try all sixteen variants of each")
-of_broken.add_argument("--at-once", type=int, default=12, help="the number of stacks that run at the same time")
+of_broken.add_argument("--at-once", type=int, default=4, help="the number of stacks that run at the same time")
 of_broken.set_defaults(test=broken.run)
 
 of_good = tests.add_parser("good")

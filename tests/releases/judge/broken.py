@@ -3,6 +3,7 @@
 import itertools
 import json
 import time
+from collections import Counter
 from concurrent.futures import ThreadPoolExecutor
 from typing import NamedTuple
 
@@ -97,7 +98,7 @@ def measure(shop, defect, variant):
         until("the first release serves again", lambda: shop.serves("good"))
     finally:
         outage = visitors.finish()
-    counts = {"requests": visitors.sent, "failed": len(visitors.failures), "outage_s": round(outage, 1)}
+    counts = {"requests": visitors.sent, "failed": len(visitors.failures), "causes": Counter(visitors.causes), "outage_s": round(outage, 1)}
     return {"exit": deploy.returncode, "undone_after_s": round(took), **counts, "reason": shop.releases()[-1].get("Reason")}
 
 

@@ -52,19 +52,19 @@ class Shop:
         checked(self.cluster("down", "--volumes", "--yes"))
 
     def request(self, method, path):
-        """Returns the version that has answered, or None. The thread must be in the client's network."""
+        """Returns the status and the body, or the name of an error. The thread must be in the client's network."""
         connection = http.client.HTTPConnection(self.lab.addresses[self.lab.managers[0]], timeout=10)
         try:
             connection.request(method, path, headers={"Host": f"{self.name}.test"})
             response = connection.getresponse()
-            return response.read().decode() if response.status == 200 else None
-        except (OSError, http.client.HTTPException):
-            return None
+            return response.status, response.read().decode(errors="replace")
+        except (OSError, http.client.HTTPException) as error:
+            return type(error).__name__, ""
         finally:
             connection.close()
 
     def serves(self, version):
-        return all(self.request(*request) == version for request in VISIT * 3)
+        return all(self.request(*request) == (200, version) for request in VISIT * 3)
 
 
 class Visitors(threading.Thread):
@@ -73,7 +73,7 @@ class Visitors(threading.Thread):
     def __init__(self, shop, pause):
         super().__init__(daemon=True)
         self.shop, self.pause, self.has_ended = shop, pause, threading.Event()
-        self.sent, self.failures = 0, []
+        self.sent, self.failures, self.causes = 0, [], []
 
     def run(self):
         threads = []
@@ -88,8 +88,10 @@ class Visitors(threading.Thread):
 
     def send(self, method, path):
         sent = time.monotonic()
-        if self.shop.request(method, path) is None:
+        status, _ = self.shop.request(method, path)
+        if status != 200:
             self.failures.append(sent)
+            self.causes.append(str(status))
 
     def finish(self):
         """Stops, and returns the seconds from the first failed request to the last."""
