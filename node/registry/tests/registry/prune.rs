@@ -20,6 +20,26 @@ use crate::server::{MANIFEST, Server, descriptor, image};
 const IMAGES: u64 = 15;
 /// The number of distinct layers.
 const LAYERS: u32 = 12;
+/// The most minutes that pass during a push, which is half of a lease.
+const PUSH_MINUTES: u64 = LEASE_DURATION.as_secs() / 60 / 2;
+
+/// The simulated time in minutes. It advances with the work, so that leases expire after a few images but never during a push.
+#[derive(Default)]
+struct Clock {
+    passed: AtomicU64,
+    images: AtomicU64,
+    /// When each client began its latest push.
+    pushes: [AtomicU64; 4],
+}
+
+impl Clock {
+    async fn advance(&self, server: &Server) {
+        let oldest = self.pushes.iter().map(|began| began.load(Ordering::Relaxed)).min().unwrap();
+        let next = (self.images.load(Ordering::Relaxed) * 4).min(oldest.saturating_add(PUSH_MINUTES));
+        server.advance_minutes(next - self.passed.load(Ordering::Relaxed)).await;
+        self.passed.store(next, Ordering::Relaxed);
+    }
+}
 
 /// A simulated client that expects to find every image it has pushed until it deletes it.
 struct Client<'a> {
@@ -87,15 +107,17 @@ impl Client<'_> {
         self.send(Method::DELETE, &format!("/v2/{}/manifests/{digest}", self.repository), Vec::new(), 202).await;
     }
 
-    async fn work(mut self, done: &AtomicU64) -> Self {
+    async fn work(mut self, clock: &Clock, began: &AtomicU64) -> Self {
         for at in 0..IMAGES {
+            began.store(clock.passed.load(Ordering::Relaxed), Ordering::Relaxed);
             self.push(format!("v{at}")).await;
             self.pull().await;
             while self.images.len() > 2 {
                 self.delete().await;
             }
-            done.fetch_add(1, Ordering::Relaxed);
+            clock.images.fetch_add(1, Ordering::Relaxed);
         }
+        began.store(u64::MAX, Ordering::Relaxed);
         self
     }
 }
@@ -106,24 +128,19 @@ async fn garbage_collection_does_not_affect_clients() {
     for round in 0..rounds {
         let seed: u64 = rand::random();
         println!("round {round}: seed {seed}");
-        let (server, done) = (Server::start().await, AtomicU64::new(0));
+        let (server, clock) = (Server::start().await, Clock::default());
         let client = |number| Client {
             server: &server,
             repository: format!("client{number}/app"),
             chance: StdRng::seed_from_u64(seed + number),
             images: Vec::new(),
         };
-        // Time advances with the work, so that leases expire after a few images but never during a
-        // push.
         let prune = async {
-            let mut passed = 0;
             loop {
-                let minutes = done.load(Ordering::Relaxed) * 4 - passed;
-                server.advance_minutes(minutes).await;
-                passed += minutes;
+                clock.advance(&server).await;
             }
         };
-        let worked = join_all((0..4).map(|number| client(number).work(&done)));
+        let worked = join_all((0..).zip(&clock.pushes).map(|(number, began)| client(number).work(&clock, began)));
         let futures::future::Either::Left((clients, _)) = select(Box::pin(worked), Box::pin(prune)).await;
         for mut client in clients {
             client.pull().await;
