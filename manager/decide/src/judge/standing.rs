@@ -85,7 +85,7 @@ impl Check<'_> {
         let (report, tasks) = rollout_report::of(view, service, &scope);
         let wanted = Vec::from_iter(tasks.into_iter().filter(|task| task.should_run()));
         let last = failures.last().map(|task| task.as_ref()).zip(blames.last());
-        let is_updating = service.update.as_ref().is_some_and(|update| update.state.is_running());
+        let is_updating = service.update.as_ref().is_some_and(|update| update.state.is_running()) || service.awaits_canary_analysis();
         let standing = match report.outcome {
             RolloutOutcome::JobCompleted | RolloutOutcome::JobScheduled => Standing::Serving,
             RolloutOutcome::AwaitingPromotion => Standing::Waiting,

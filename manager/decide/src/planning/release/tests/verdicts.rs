@@ -234,3 +234,19 @@ fn a_failed_release_that_stays_succeeds_when_it_recovers() {
     let bed = recover_from_outage(false);
     assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Succeeded], "db:2"));
 }
+
+#[test]
+fn a_release_has_no_result_while_its_canaries_await_their_analysis_or_a_user() {
+    for analysis in [Some(Duration::from_secs(600)), None] {
+        let mut bed = cluster();
+        for image in ["web:1", "web:2"] {
+            let mut stack = stack_of_images("shop", &[("web", image)]);
+            let spec = &mut stack.services[0].spec;
+            (spec.mode, spec.update.canary, spec.update.judge) = (ServiceMode::Replicated { replicas: 3 }, 1, analysis);
+            spec.routes.push("http://shop.test,port=80".parse().unwrap());
+            begin_deploy(&mut bed, &stack);
+            run_for(&mut bed, 60);
+        }
+        assert_eq!(results(&bed), [Succeeded, ReleaseState::InProgress], "{analysis:?}");
+    }
+}
