@@ -133,7 +133,8 @@ fn a_restart_after_a_full_disk_keeps_the_access_rules_of_a_route() {
 #[test]
 fn canary_analysis_evaluates_the_responses_of_canaries() {
     let lab = Lab::with_world(&["m1"], &[], &[]);
-    let quick = ["--update-monitor", "0", "--rollback-monitor", "0", "--secret", "word"];
+    // A probe would keep all requests from a canary that never answers, and leave nothing to analyze.
+    let quick = ["--update-monitor", "0", "--rollback-monitor", "0", "--probe", "off", "--secret", "word"];
     let set_secret = |verb, word| lab.shell("m1", &format!("echo {word} | timeout 60 {} secret {verb} word -", binary().display()));
     assert_eq!(set_secret("create", "old").code, 0);
     lab.run_ok("m1", &[&["service", "create", "--name", "web", "--replicas", "2", "--route", "http://*"][..], &quick, &["site"]].concat());
