@@ -62,6 +62,13 @@ replaced() {
   [ -n "$1" ] && [ "$(wc -l <<<"$current")" = $container_count ] && ! grep -Fx "$1" <<<"$current"
 }
 
+# Succeeds if none of the containers in a list should still run. A worker may take some time to exit.
+unwanted() {
+  local wanted
+  wanted=$(cluster ps --no-trunc --format json | jq -r 'select(.DesiredState == "Running") | .ID') || return
+  [ -n "$wanted" ] && ! grep -F "$wanted" <<<"$1"
+}
+
 # Succeeds if each host runs node-exporter, an etcd member and at least two other containers.
 spread() {
   containers | awk '{ print; count[$3]++ } END { for (host in count) busy += count[host] >= 4; exit busy != 3 }'
@@ -122,7 +129,8 @@ redeploy() {
   before=$(containers)
   sed -i 's/^RELEASE=1$/RELEASE=2/; s/release-1/release-2/' "$lab"/project/{.env,nginx/release.conf,prometheus/prometheus.yml}
   check "redeploy: all services become healthy" deploy
-  check "redeploy: every container was replaced" replaced "$before"
+  check "redeploy: every earlier container was told to stop" unwanted "$before"
+  check "redeploy: every container is replaced" eventually replaced "$before"
   check "redeploy: PostgreSQL was shut down cleanly" logged order_db 'database system was shut down at'
   check "redeploy: the migration waited for the new PostgreSQL container" \
     prints migrated postgres 'SELECT name FROM events WHERE created > pg_postmaster_start_time()'
