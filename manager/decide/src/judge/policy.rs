@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use cluster_types::verdict::{Fault, FaultKind, Judgment};
-use cluster_types::{Author, Change, FailureAction, ObjectKey, Service, ServiceId, ServiceStep, UpdateState, UpdateStatus, Version};
+use cluster_types::{Author, Change, FailureAction, ObjectKey, Service, ServiceId, ServiceStep, Task, UpdateState, UpdateStatus, Version};
 
 use super::data::{self, Permission};
 use crate::base::draft::Draft;
@@ -159,7 +159,7 @@ pub(super) fn resume_if_recovered(draft: &mut Draft<'_>, service: &Service) -> b
 fn has_recovered(draft: &mut Draft<'_>, service: &Service) -> bool {
     let (view, now, request) = (draft.view, draft.now, admission::request(&service.spec));
     let wanted = Vec::from_iter(view.tasks_of_service(service.id).filter(|task| task.should_run()));
-    if !wanted.iter().all(|task| exits::is_own(view, service, task) && task.status.is_serving()) {
+    if !wanted.iter().all(|task| exits::is_own(view, service, task) && task.status.is_serving() && listens_on_all_ports(service, task)) {
         return false;
     }
     let Some(last_start) = wanted.iter().filter_map(|task| task.life.ran).max() else { return false };
@@ -169,4 +169,10 @@ fn has_recovered(draft: &mut Draft<'_>, service: &Service) -> bool {
         return false;
     }
     wanted.iter().all(|task| admission::of(draft, service, task, request.as_ref(), task.meta.created).has_passed())
+}
+
+/// The task that has shown which ports must be open may be gone, so all of them count.
+fn listens_on_all_ports(service: &Service, task: &Task) -> bool {
+    let listens_on = |port: &u16| task.status.container.as_ref().is_some_and(|container| container.listening_ports.contains(port));
+    service.spec.compose().is_none_or(|options| options.traffic_ports.iter().all(listens_on))
 }

@@ -306,6 +306,25 @@ fn a_return_that_meets_an_outage_completes_after_it() {
 }
 
 #[test]
+fn a_paused_release_that_runs_without_listening_has_not_recovered() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let project = Project::new(&lab, "shop");
+    let update = "x-probe: 'off', x-update-progress-deadline: 10s, deploy: {update_config: {order: stop-first, failure_action: pause}}";
+    for (command, code) in [("serve", 0), ("sleep 999", 7)] {
+        let site = format!("image: web, init: true, command: {command}, ports: ['9090:80'], {update}");
+        project.write("compose.yaml", &format!("services:\n  site: {{{site}}}\n"));
+        let deployed = project.try_run(&lab, "m1", "deploy");
+        assert_eq!(deployed.code, code, "{deployed:?}");
+    }
+    let began = std::time::Instant::now();
+    lab.until("it has run for long enough to count as recovered", || {
+        let why = lab.try_run("m1", &["why", "shop-site"]).out;
+        assert!(why.contains("is paused") && results(&lab, "m1", "shop") == ["succeeded", "failed"], "{why}");
+        (began.elapsed().as_secs() > 35).then_some(())
+    });
+}
+
+#[test]
 fn a_release_that_a_migration_has_undone_is_a_problem() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let project = Project::new(&lab, "shop");
