@@ -51,6 +51,9 @@ fn a_lost_migration_runs_when_the_next_release_is_undone_after_the_takeover() {
     shop.lab.until_running("m1", "shop-migrate", 1);
     shop.lab.power_off(&owner);
     shop.until_writing(&standby);
+    // A job that fails within 30 seconds of its database's start may be excused, and then undoes nothing.
+    let started = std::time::Instant::now();
+    shop.lab.until("the takeover no longer excuses a failure", || (started.elapsed().as_secs() > 32).then_some(()));
     shop.in_volume(&standby, "test ! -e schema; touch fail");
     shop.until_migrated(&standby);
 }
