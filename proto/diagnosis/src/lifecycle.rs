@@ -110,7 +110,8 @@ pub(crate) fn update(snapshot: &Snapshot, service: &ServiceFacts) -> Option<Find
         ServiceState::Paused | ServiceState::RollbackPaused => {
             let finding = report(FindingKind::UpdatePaused, Severity::Failing, format!("The {noun} of {name} is paused: {detail}."));
             let finding = as_failed_update(finding, snapshot, service, "is paused");
-            match is_safe_to_resume(snapshot, service) {
+            // The judge itself resumes an update whose replicas work.
+            match service.spec().release_policy().is_none() && is_safe_to_resume(snapshot, service) {
                 true => finding.with_step("resume it", resume),
                 false if update.state.is_rollback() => finding
                     .with_guided_step("remove the cause, then resume it", resume)

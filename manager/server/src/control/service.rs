@@ -17,7 +17,8 @@ use cluster_decide::storage::volume::rollbacks::removal_warnings;
 use cluster_decide::validate::{self, Problem};
 use cluster_state::View;
 use cluster_types::{
-    Author, Change, Object, ObjectKey, Revision, Service, ServiceCounts, ServiceId, ServiceSpec, ServiceState, ServiceStep, Version,
+    Author, Change, Object, ObjectKey, Revision, RolloutAction, Service, ServiceCounts, ServiceId, ServiceSpec, ServiceState, ServiceStep,
+    Version,
 };
 
 use super::caller::Requester;
@@ -155,8 +156,21 @@ pub(super) async fn control_update(
     let service = reference::service(&view, &request.reference)?;
     by.authorize(&view, [Target::Service(&service.spec)])?;
     let id = service.id;
-    let view = core.propose(key, vec![Change::Service(id, ServiceStep::Control(service.spec_version, rollout_action))]).await?;
+    let outcome = core.propose(key, vec![Change::Service(id, ServiceStep::Control(service.spec_version, rollout_action))]).await;
+    let explain =
+        |error: ApiError| if error.code == code::PRECONDITION { control_refusal(&service.spec.name, rollout_action) } else { error };
+    let view = outcome.map_err(explain)?;
     Ok(pb::ControlUpdateResponse { service: Some(current_message(&view, id)?) })
+}
+
+fn control_refusal(name: &str, action: RolloutAction) -> ApiError {
+    let needed = match action {
+        RolloutAction::Pause => "no update in progress",
+        RolloutAction::Resume => "no paused update",
+        RolloutAction::Promote => "no canaries that wait for a promotion",
+    };
+    ApiError::precondition(format!("service {name} has {needed}"))
+        .hint(format!("see what has become of its last update: cluster why {name}"))
 }
 
 /// Removes a service. The leader loop then stops and removes its tasks.
