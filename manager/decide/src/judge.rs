@@ -9,7 +9,8 @@
 //!    only a failure that the earlier version does not have is the new one's fault. If both cannot run at once,
 //!    [`alone`] decides.
 //! 4. [`policy`] pauses a failed change, or returns its release or the single service to what has last served.
-//!    [`data`] keeps an older image away from data that a newer one has written.
+//!    [`data`] keeps an older image away from data that a newer one has written. [`retry`] applies a change once more if
+//!    the return has failed too.
 //! 5. [`results`] gives each release the result that follows from the verdicts of its services.
 //!
 //! A service that is updated as in Swarm has no judgment, and only step 4 applies to it.
@@ -24,6 +25,7 @@ mod policy;
 mod probation;
 pub mod report;
 mod results;
+mod retry;
 mod signs;
 mod standing;
 mod starts;
@@ -67,6 +69,7 @@ pub(crate) fn step(draft: &mut Draft<'_>) {
     }
     for id in alone {
         policy::apply_to_service(draft, id);
+        retry::apply_to_service(draft, id);
     }
 }
 
@@ -89,6 +92,7 @@ fn update_judgment(draft: &mut Draft<'_>, service: &Service) {
     if let Some(fault) = fault.filter(|_| judgment.verdict == Verdict::Waiting) {
         judgment.verdict = Verdict::Failed(fault);
     }
+    retry::observe_return(draft, service, &mut judgment);
     // The routers must stop sending requests to the containers of a comparison that has ended.
     if service.judgment.as_deref().is_some_and(probation::is_comparing) && !probation::is_comparing(&judgment) {
         signs::watch_traffic(draft, service, &judgment, None);

@@ -54,10 +54,13 @@ impl State {
 
     fn record<'r>(&self, stamp: Stamp, release: &mut Release, inherited: impl Iterator<Item = (&'r String, &'r ChangedService)>) {
         let services = self.specs_of(&release.stack);
-        for name in services.keys() {
-            release.changed.entry(name.clone()).or_insert(ChangedService { before: None, since: stamp.index });
+        // A release that replaces several others has a step for each.
+        if release.services.is_empty() {
+            for name in services.keys() {
+                release.changed.entry(name.clone()).or_insert(ChangedService { before: None, since: stamp.index });
+            }
+            release.changed.retain(|name, changed| changed.before.as_ref() != services.get(name));
         }
-        release.changed.retain(|name, changed| changed.before.as_ref() != services.get(name));
         for (name, earlier) in inherited {
             release.changed.entry(name.clone()).or_insert_with(|| earlier.clone()).before.clone_from(&earlier.before);
         }
@@ -70,7 +73,8 @@ impl State {
         release: &Release,
         earlier: Option<&Release>,
     ) -> Vec<(cluster_types::NetworkId, cluster_types::NetworkSpec)> {
-        let remembered = |id| earlier?.networks.iter().find(|(known, _)| *known == id).map(|(_, spec)| spec.clone());
+        let known = || earlier.into_iter().chain([release]).flat_map(|it| &it.networks);
+        let remembered = |id| known().find(|(known, _)| *known == id).map(|(_, spec)| spec.clone());
         let ids = release.specs().flat_map(|spec| &spec.task.networks).map(|attachment| attachment.network);
         let found = ids.filter_map(|id| Some((id, self.networks.get(id).map(|network| network.spec.clone()).or_else(|| remembered(id))?)));
         found.collect::<BTreeMap<_, _>>().into_iter().collect()

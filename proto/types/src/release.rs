@@ -149,6 +149,9 @@ pub struct ReleaseResult {
     /// Whether the release had succeeded before it failed, so that no command has reported the failure.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub had_succeeded: bool,
+    /// While the release is in progress for the second time, the log index after which its services got its specs again.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retried: Option<Version>,
 }
 
 /// The state of a release.

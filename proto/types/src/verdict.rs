@@ -195,6 +195,9 @@ pub struct Judgment {
     pub stays: bool,
     /// If the change is a return, the version that it leaves.
     pub left: Option<LeftVersion>,
+    /// Whether the change is a [`Retry`], so that its failure is final.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_second_try: bool,
 }
 
 /// The version that a return leaves.
@@ -207,9 +210,28 @@ pub struct LeftVersion {
     pub has_served: bool,
     /// Why it was left, unless a user or another service was the reason.
     pub fault: Option<Fault>,
+    /// Its chance of a second try.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub retry: Option<Retry>,
+}
+
+/// The second try of a version that has failed without the earlier one beside it.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(deny_unknown_fields)]
+pub struct Retry {
+    /// The release that has brought the version, if any. It is tried again as a whole.
+    pub release: Option<u64>,
+    /// Whether the earlier version has failed too. The second try then begins as soon as that one serves.
+    pub is_due: bool,
 }
 
 impl Judgment {
+    /// Returns the chance of a second try that the version has which this return has left.
+    #[must_use]
+    pub fn retry(&self) -> Option<Retry> {
+        self.left.as_ref()?.retry
+    }
+
     /// Returns the spec versions that the record refers to.
     pub fn versions(&self) -> impl Iterator<Item = Version> {
         self.fallbacks.iter().map(|fallback| fallback.version).chain(self.left.as_ref().map(|left| left.version)).chain([self.target])

@@ -4,7 +4,7 @@ use cluster_seeds::SeededRng;
 use cluster_types::Timestamp;
 
 use crate::program::{Request, Resilience};
-use crate::scenario::Scenario;
+use crate::scenario::{Scenario, Storage};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Fault {
@@ -57,6 +57,14 @@ pub(crate) fn draw(chance: &mut SeededRng, scenario: &Scenario, hosts: usize, be
         // A version that is judged alone outlasts one short outage, if all its paths have worked before.
         let from = begin.plus(scenario.loading + chance.millis(15_000..=60_000));
         return vec![Episode { fault: Fault::ExternalOutage, from, until: from.plus(chance.millis(1_000..=60_000)) }];
+    }
+    if scenario.storage == (Storage::Embedded { migrates: false })
+        && scenario.resilience != Resilience::StaysDisconnected
+        && chance.percent(40)
+    {
+        // A return meets this outage too, so the release gets a second try.
+        let until = begin.plus(scenario.loading + chance.millis(60_000..=200_000));
+        return vec![Episode { fault: Fault::ExternalOutage, from: begin, until }];
     }
     let mut episodes = Vec::new();
     for _ in 0..count {

@@ -34,6 +34,8 @@ pub(crate) struct World {
     chance: SeededRng,
     trace: Trace,
     now: Timestamp,
+    /// When the release began.
+    began: Timestamp,
     scenario: Scenario,
     episodes: Vec<Episode>,
     leader: Leader,
@@ -55,7 +57,7 @@ impl World {
         let (mut chance, now) = (SeededRng::new(seed, 103), Timestamp(1_000_000));
         let (scenario, leader, trace) = (Scenario::draw(&mut chance), Leader::new(HOSTS, now), Trace::new(config.aloud));
         let (episodes, hosts, router, seen, verdicts, outage) = Default::default();
-        Self { seed, config, chance, trace, now, scenario, episodes, leader, hosts, router, seen, verdicts, outage }
+        Self { seed, config, chance, trace, now, began: now, scenario, episodes, leader, hosts, router, seen, verdicts, outage }
     }
 
     pub(crate) fn run(mut self) -> Report {
@@ -82,6 +84,7 @@ impl World {
         ORDINARY.into_iter().for_each(|request| self.router.accept(request, self.now));
         self.step()?;
         self.router.failures.clear();
+        self.began = self.now;
         self.episodes = faults::draw(&mut self.chance, &self.scenario, HOSTS.into(), self.now);
         self.log(&format!("releasing {:?} amid {:?}", self.scenario, self.episodes));
         match self.scenario.command {
@@ -184,6 +187,7 @@ impl World {
         let is_final = |service: &Arc<Service>| {
             let is_interrupted = |fault: &cluster_types::verdict::Fault| fault.kind == cluster_types::verdict::FaultKind::Interruption;
             let judgment = service.current_judgment();
+            let judgment = judgment.filter(|it| it.retry().is_none());
             judgment.is_some_and(|it| it.verdict == Verdict::Proven || it.stays && !it.verdict.fault().is_some_and(is_interrupted))
         };
         // If the site must stay broken, the worker of its release is of no interest.
@@ -199,7 +203,9 @@ impl World {
         if self.hosts.has_misread_data {
             return Err(violation("data", "the earlier image has started on data that the new one had converted"));
         }
-        if self.scenario.defect.is_none() && !self.runs(WEB, RELEASED) {
+        // The result shows whether a release has got its second try.
+        let may_return = self.scenario.stops_first() && self.episodes.iter().any(|episode| episode.from == self.began);
+        if self.scenario.defect.is_none() && !self.runs(WEB, RELEASED) && !may_return {
             let reason = self.leader.view().service_by_name(WEB).map(|web| web.author.message.clone()).unwrap_or_default();
             return Err(violation("wrong undo", format!("a good release was undone: {reason}")));
         }
@@ -212,7 +218,7 @@ impl World {
             view.releases_of(STACK).last().map(|(_, release)| release.result.state).filter(|_| self.scenario.command == Command::Deploy);
         let is_failed = view.service_by_name(WEB).and_then(|web| web.judgment.as_ref()).is_some_and(|it| it.verdict.fault().is_some());
         let Some(defect) = self.scenario.defect else {
-            let has_succeeded = !is_failed && state.is_none_or(|state| state == ReleaseState::Succeeded);
+            let has_succeeded = !is_failed && self.runs(WEB, RELEASED) && state.is_none_or(|state| state == ReleaseState::Succeeded);
             return has_succeeded
                 .then_some(())
                 .ok_or_else(|| violation("wrong undo", format!("a good release ended as {state:?}: {}", self.verdicts)));

@@ -260,7 +260,8 @@ async fn describe_result(client: &Client, stack: &str, number: u64) -> Result<St
     let release = all.iter().find(|it| it.content.number == number);
     Ok(match release.map(|it| (it.state(), &it.content)) {
         Some((ReleaseOutcome::InProgress, _)) => {
-            format!("release {number} of {stack} is in progress until its updates are promoted or resumed; see: cluster status")
+            let back = format!("to return all its services: cluster rollback -p {stack}");
+            format!("release {number} of {stack} is in progress until its updates are promoted or resumed; {back}")
         }
         Some((_, release)) if release.is_current && !release.is_superseded && release.probation_until_ms > 0 => {
             format!("{stack} runs release {number}; the managers keep watching it")

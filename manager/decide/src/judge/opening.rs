@@ -8,6 +8,7 @@ use cluster_types::evidence::{Answer, Quality};
 use cluster_types::verdict::{DEFAULT_PROBATION, Fallback, FaultKind, Judgment, LeftVersion, Verdict};
 use cluster_types::{ONE_OFF_LABEL, Service, ServiceSpec, Task, TaskState, stack_of};
 
+use super::retry;
 use crate::base::draft::Draft;
 use crate::base::evidence::Topic;
 use crate::base::stale::{is_same_template, needs_restart};
@@ -50,11 +51,7 @@ pub(super) fn next(draft: &Draft<'_>, service: &Service) -> Option<Judgment> {
     }
     let new = Judgment { baseline: last.baseline, usual_life: last.usual_life, fallbacks: last.fallbacks.clone(), ..new };
     let is_return = service.update.as_ref().is_some_and(|update| update.state.is_rollback() && update.target > last.target);
-    Some(if is_return && differs {
-        of_return(draft.view, service, last, new)
-    } else {
-        of_change(draft, service, (last, earlier), release, new)
-    })
+    Some(if is_return && differs { of_return(draft, service, last, new) } else { of_change(draft, service, (last, earlier), release, new) })
 }
 
 /// A service that was running before it was first judged has proved itself, unless a change of it is under way.
@@ -75,8 +72,8 @@ fn first(view: &View, service: &Service, new: Judgment) -> Judgment {
 fn new_release(view: &View, service: &Service, last: &Judgment) -> Option<u64> {
     let (_, release) = releases::latest(view, stack_of(&service.spec.labels)?)?;
     let (wanted, changed) = release.services.get(&service.spec.name).zip(release.changed.get(&service.spec.name))?;
-    (changed.since > last.target && !release.result.state.is_reverted() && !wanted.is_other_release(&service.spec))
-        .then_some(release.number)
+    let is_later = changed.since > last.target || release.result.retried >= Some(last.target);
+    (is_later && !release.result.state.is_reverted() && !wanted.is_other_release(&service.spec)).then_some(release.number)
 }
 
 fn of_change(
@@ -97,19 +94,19 @@ fn of_change(
     }
     // A restart or a new version of a secret does not take a service out of a release that has yet to serve.
     let unfinished = last.release.filter(|_| !last.verdict.serves() && !earlier.is_other_release(&service.spec));
-    Judgment { release: release.or(unfinished), ..new }
+    Judgment { release: release.or(unfinished), is_second_try: retry::is_second_try(draft, service, last), ..new }
 }
 
 /// A version that returns continues its probation if it had not finished it. If it fails at once, nothing else is tried.
-fn of_return(view: &View, service: &Service, last: &Judgment, mut new: Judgment) -> Judgment {
+fn of_return(draft: &Draft<'_>, service: &Service, last: &Judgment, mut new: Judgment) -> Judgment {
     let is_restored =
-        |fallback: &Fallback| view.spec(service.id, fallback.version).is_some_and(|it| it.template() == service.spec.template());
+        |fallback: &Fallback| draft.view.spec(service.id, fallback.version).is_some_and(|it| it.template() == service.spec.template());
     let position = new.fallbacks.iter().rposition(is_restored);
     new.release = position.and_then(|position| new.fallbacks[position].release);
     new.fallbacks.truncate(position.unwrap_or(0));
     let fault = last.verdict.fault().cloned();
     let has_served = last.verdict.serves() || fault.as_ref().is_some_and(|fault| fault.kind == FaultKind::Probation);
-    Judgment { left: Some(LeftVersion { version: last.target, has_served, fault }), ..new }
+    Judgment { left: Some(LeftVersion { version: last.target, has_served, fault, retry: retry::after(draft, service, last) }), ..new }
 }
 
 /// Returns the average life of a version's containers, if they keep exiting by themselves.

@@ -3,12 +3,12 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use cluster_types::release::{ReleaseResult, ReleaseState};
+use cluster_types::release::{Release, ReleaseResult, ReleaseState};
 use cluster_types::verdict::{Fault, FaultKind};
-use cluster_types::{Change, Service};
+use cluster_types::{Author, Change, Service};
 
 use super::data::{self, Permission};
-use super::policy;
+use super::{policy, retry};
 use crate::base::draft::Draft;
 use crate::base::stack_objects::belongs_to;
 use crate::planning::release::members::{self, Member};
@@ -42,7 +42,7 @@ pub(super) fn decide(draft: &mut Draft<'_>, stack: &str) {
     let all = Vec::from_iter(view.releases_of(stack));
     let in_effect = ReleaseState::position_in_effect(&Vec::from_iter(all.iter().map(|(_, release)| release.result.state)));
     for (position, stored @ (_, release)) in all.into_iter().enumerate() {
-        if release.number == latest.1.number || release.result.state == ReleaseState::Undoing || Some(position) == in_effect {
+        if release.number == latest.1.number || release.result.state.is_open() || Some(position) == in_effect {
             conclude(draft, stored);
         }
     }
@@ -134,32 +134,37 @@ fn held_images(draft: &mut Draft<'_>, undo: &Undo<'_>) -> Option<BTreeSet<String
 fn conclude(draft: &mut Draft<'_>, stored: Stored<'_>) {
     use ReleaseState::{Failed, InProgress, Succeeded, Superseded, UndoFailed, Undoing, Undone};
 
+    if try_again(draft, stored) {
+        return;
+    }
     let (view, release) = (draft.view, stored.1);
     let find = |name: &str| draft.service(view.service_by_name(name)?.id);
     let all = match release.result.state {
-        InProgress | Failed => members::forward(release, find),
+        InProgress | Failed => members::forward(view, release, find),
         Undoing | UndoFailed => members::backward(release, find),
         Succeeded | Undone | Superseded => return,
     };
     let is_done = all.iter().all(|(_, member)| *member == Member::Serving);
-    let is_settled = all.iter().all(|(_, member)| matches!(member, Member::Serving | Member::Replaced(_)));
-    let replaced = all.iter().find_map(|(_, member)| if let Member::Replaced(reason) = member { Some(reason) } else { None });
+    let is_settled = all.iter().all(|(_, member)| matches!(member, Member::Serving | Member::Replaced(_) | Member::RolledBack(_)));
+    let replaced = all.iter().find_map(|(_, member)| member.replacement());
     let failed = all.iter().find_map(|(name, member)| if let Member::Failed(fault) = member { Some((name, fault)) } else { None });
     let before = release.result.clone();
     let result = match (before.state, replaced, failed) {
         (InProgress | Failed, ..) if is_done && has_recovered(draft, &before) => {
             ReleaseResult { state: Succeeded, ..ReleaseResult::default() }
         }
-        (InProgress, Some(reason), _) if is_settled => {
-            ReleaseResult { state: Superseded, reason: reason.clone(), ..ReleaseResult::default() }
-        }
+        (InProgress, Some(reason), _) if is_settled => match partial_rollback(release, &all) {
+            Some(result) => result,
+            None => ReleaseResult { state: Superseded, reason: reason.to_owned(), ..ReleaseResult::default() },
+        },
         // A restart has taken the service out of the release's hands.
         (InProgress, _, Some((name, fault))) => {
             ReleaseResult { state: Failed, service: name.clone(), reason: fault.reason.clone(), output: fault.output.clone(), ..before }
         }
         (Undoing, ..) if is_settled => ReleaseResult { state: Undone, ..before },
         (Undoing, _, Some((name, fault))) => {
-            let note = format!("The earlier version of {name} does not work either: {}.", fault.reason);
+            let next = if awaits_retry(draft, release).is_some() { " When it works again, this release is tried once more." } else { "" };
+            let note = format!("The earlier version of {name} does not work either: {}.{next}", fault.reason);
             ReleaseResult { state: UndoFailed, notes: [before.notes.clone(), vec![note]].concat(), ..before }
         }
         // The last note says why the undoing had failed.
@@ -171,6 +176,43 @@ fn conclude(draft: &mut Draft<'_>, stored: Stored<'_>) {
     };
     let revocations: Vec<Change> = if is_done { sign_on::revocations(view, stored) } else { Vec::new() };
     draft.transact([release::decision(stored, result)].into_iter().chain(revocations).collect());
+}
+
+/// Returns the service for which a release was undone, if the release is to be tried again when that service serves.
+fn awaits_retry(draft: &Draft<'_>, release: &Release) -> Option<Arc<Service>> {
+    let failed = draft.service(draft.view.service_by_name(&release.result.service)?.id)?;
+    release::retry::of_release(release, &failed).is_some_and(|retry| retry.is_due).then_some(failed)
+}
+
+/// Applies an undone release once more, if that is due and possible. Returns whether it does.
+fn try_again(draft: &mut Draft<'_>, stored: Stored<'_>) -> bool {
+    let is_latest = releases::latest(draft.view, &stored.1.stack).is_some_and(|(_, latest)| latest.number == stored.1.number);
+    let serves = |service: Arc<Service>| service.current_judgment().is_some_and(|judgment| judgment.verdict.serves());
+    if !is_latest || !awaits_retry(draft, stored.1).is_some_and(serves) {
+        return false;
+    }
+    let seed = u128::from(draft.view.index().0) << 64 ^ stored.0.id.bits();
+    let Some(changes) = release::retry::plan_release(draft.view, stored, &retry::author(Author::RELEASE), seed) else { return false };
+    draft.transact(changes);
+    true
+}
+
+/// Returns the result of a release if a user has rolled back one of its services, and others still run it.
+fn partial_rollback(release: &Release, members: &[(String, Member)]) -> Option<ReleaseResult> {
+    let (service, rolled_back) = members.iter().find(|(_, member)| matches!(member, Member::RolledBack(_)))?;
+    let keeps_running = |name: &String| release.services.get(name).is_some_and(|spec| !spec.mode.is_job() || spec.schedule.is_some());
+    let rest = Vec::from_iter(members.iter().filter(|(name, it)| *it == Member::Serving && keeps_running(name)).map(|(name, _)| &**name));
+    if rest.is_empty() {
+        return None;
+    }
+    let note = format!("These services still run it: {}. To return them too: cluster rollback -p {}", rest.join(", "), release.stack);
+    Some(ReleaseResult {
+        state: ReleaseState::Failed,
+        service: service.clone(),
+        reason: rolled_back.replacement()?.to_owned(),
+        notes: vec![note],
+        ..ReleaseResult::default()
+    })
 }
 
 /// The service that has failed may be one that an earlier release has changed.

@@ -17,7 +17,7 @@ use crate::queries::lifecycle;
 use crate::services::admission::{self, Admission, START_TIMEOUT};
 use crate::services::blame::{self, Blame};
 use crate::services::rollout::failures::SCHEDULING_TIMEOUT;
-use crate::services::{exits, explain, witness};
+use crate::services::{exits, explain, side_by_side, witness};
 
 /// How long a job that may never exit must run before nothing waits for it any more.
 const BACKGROUND_PERIOD: Duration = Duration::from_secs(10);
@@ -298,9 +298,22 @@ impl Check<'_> {
         if !admission::is_past(draft, self.service, task, admission::ERROR_TIMEOUT) {
             return Standing::Waiting;
         }
-        let condition = format!("answering GET {} with {answer}, and the previous version fails too", request.path());
-        let reason = explain::stuck(draft, self.service, task, &condition);
-        Standing::Failed(Fault { kind: FaultKind::Interruption, reason, output: admission::last_output(draft, self.service, task) })
+        let (condition, output) =
+            (format!("answering GET {} with {answer}", request.path()), admission::last_output(draft, self.service, task));
+        if self.needs_return_as_witness(draft, task) {
+            return self.stuck(draft, task, &condition, output);
+        }
+        let reason = explain::stuck(draft, self.service, task, &format!("{condition}, and the previous version fails too"));
+        Standing::Failed(Fault { kind: FaultKind::Interruption, reason, output })
+    }
+
+    /// Returns whether a task has failed for so long that the earlier version must be tried again, which only a return can do.
+    fn needs_return_as_witness(&self, draft: &mut Draft<'_>, task: &Task) -> bool {
+        let Some(judgment) = self.judgment.filter(|judgment| judgment.left.is_none()) else { return false };
+        probation::has_way_back(draft.view, self.service, judgment)
+            && side_by_side::runs_alone(draft, &self.service.spec)
+            && admission::is_past(draft, self.service, task, admission::start_timeout(self.service))
+            && admission::counts_as_failure(draft, self.service, task)
     }
 
     fn stuck(&self, draft: &Draft<'_>, task: &Task, condition: &str, output: String) -> Standing {

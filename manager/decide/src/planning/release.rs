@@ -9,19 +9,22 @@ pub(crate) mod members;
 pub mod promotion;
 pub mod queue;
 mod record;
+pub(crate) mod retry;
 pub mod rollback;
 pub(crate) mod sign_on;
 pub(crate) mod undo;
 pub mod variables;
 
 use cluster_state::View;
-use cluster_types::release::{Origin, Release, ReleaseState, Traits};
+use cluster_types::release::{Origin, Release, ReleaseResult, ReleaseState, ReleaseStep, Traits};
+use cluster_types::{Change, NamedStep};
 
 use super::stack::Plan;
+use crate::queries::releases::Stored;
 
 pub use self::compare::compare;
 pub use self::jobs::{check_no_job_is_stopped, check_no_migration_is_stopped, check_update_stops_no_migration, interrupted_job};
-pub(crate) use self::record::{decision, removal};
+pub(crate) use self::record::removal;
 pub use self::record::{id_of, of_deploy, record};
 
 /// The description of a release that is about to be recorded.
@@ -69,6 +72,11 @@ impl Refusal {
     fn missing(what: String, stack: &str) -> Self {
         Self { is_missing: true, what, hint: format!("list the releases: cluster history -p {stack}") }
     }
+}
+
+/// Returns the change that sets the result of a release, unless another one has done so first.
+pub(crate) fn decision((named, release): Stored<'_>, result: ReleaseResult) -> Change {
+    Change::Named(named.id, NamedStep::Release(ReleaseStep::Decide { decided: release.decided, result }))
 }
 
 /// Returns the services whose number of replicas a release has changed.

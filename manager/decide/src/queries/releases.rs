@@ -85,8 +85,8 @@ pub(crate) fn is_needed_for_undo(view: &View, stack: &str, key: ObjectKey) -> bo
     let needs = |release: &Release| release.specs().any(|spec| uses(spec, key));
     let is_secret = matches!(key, ObjectKey::Named(id) if view.named(id).is_some_and(|it| it.content.kind() == FileKind::Secret.into()));
     let is_on_probation = |release: &Release| is_secret && release.may_undo && probation_end(view, release).is_some();
-    undoable(view, stack).is_some_and(|(_, release)| needs(release))
-        || view.releases_of(stack).any(|(_, it)| is_on_probation(it) && needs(it))
+    let is_undoable = |release: &Release| release.result.state == ReleaseState::InProgress && release.may_undo;
+    view.releases_of(stack).any(|(_, it)| (is_undoable(it) || is_on_probation(it)) && needs(it))
 }
 
 /// Returns the changes that copy a config into the releases that refer to it. They must precede its removal.

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use cluster_state::View;
 use cluster_types::verdict::Judgment;
-use cluster_types::{Cause, NodeState, Service, ServiceSpec, Task, TaskState, Timestamp, UpdateState, bug, stack_of};
+use cluster_types::{Cause, NodeState, Service, ServiceSpec, Task, TaskState, Timestamp, UpdateState, Version, bug, stack_of};
 
 use crate::base::constraint;
 use crate::base::draft::Draft;
@@ -178,6 +178,11 @@ fn dependencies<'v>(view: &'v View, service: &Service) -> Vec<&'v Arc<Service>> 
 pub(crate) fn has_changed_dependency(view: &View, service: &Service, judgment: &Judgment) -> bool {
     let is_changed = |other: &&Arc<Service>| other.judgment.as_ref().is_some_and(|other| other.release == judgment.release);
     judgment.release.is_some() && dependencies(view, service).iter().any(is_changed)
+}
+
+/// Returns whether something that a service needs has got another spec at a log index or later.
+pub(crate) fn has_dependency_changed_since(view: &View, service: &Service, index: Version) -> bool {
+    dependencies(view, service).iter().any(|other| other.spec_version >= index)
 }
 
 /// Returns whether a version must work without a dependency that is scaled to zero. It need not if a user has stopped the

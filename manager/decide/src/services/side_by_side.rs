@@ -18,6 +18,11 @@ pub(crate) fn obstacle(draft: &Draft<'_>, spec: &ServiceSpec) -> Option<String> 
     conflict(draft, spec).or_else(|| lack_of_room(draft, spec))
 }
 
+/// Returns whether an update to a spec stops each old task first, whatever room the nodes have.
+pub(crate) fn runs_alone(draft: &Draft<'_>, spec: &ServiceSpec) -> bool {
+    spec.update.order == UpdateOrder::StopFirst || conflict(draft, spec).is_some()
+}
+
 /// Returns the version that a return has left, if the service would go back to it should the return fail.
 pub(crate) fn left_rival(judgment: &Judgment) -> Option<Version> {
     judgment.left.as_ref().filter(|left| left.has_served && !judgment.verdict.serves()).map(|left| left.version)

@@ -451,6 +451,19 @@ fn a_token_for_previews_is_stored_with_format_28() {
 }
 
 #[test]
+fn second_tries_are_stored_with_format_28() {
+    use cluster_types::Version;
+    use cluster_types::release::ReleaseResult;
+    use cluster_types::verdict::{Judgment, LeftVersion, Retry};
+    let left = LeftVersion { version: Version(8), has_served: false, fault: None, retry: Some(Retry { release: Some(2), is_due: true }) };
+    let judgment = Judgment { left: Some(left), is_second_try: true, ..Judgment::default() };
+    let (stored, mut bytes) = ((judgment, ReleaseResult { retried: Some(Version(9)), ..ReleaseResult::default() }), Vec::new());
+    codec::write(&mut bytes, &stored).unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("second-tries").remove(0)).unwrap());
+    assert_eq!(stored, codec::read(&bytes).unwrap());
+}
+
+#[test]
 fn host_ties_and_local_inputs_are_stored_with_format_28() {
     use cluster_types::release::{LocalInputs, Traits};
     use cluster_types::{NamedContent, NodeId, host_use};
@@ -504,7 +517,8 @@ fn verdicts_and_the_facts_behind_them_are_stored_with_format_28() {
             is_of_start: true,
         }),
         stays: true,
-        left: Some(LeftVersion { version: Version(8), has_served: true, fault: Some(faults[1].clone()) }),
+        left: Some(LeftVersion { version: Version(8), has_served: true, fault: Some(faults[1].clone()), retry: None }),
+        is_second_try: false,
     };
     let policy = ReleasePolicy {
         has_own_order: true,

@@ -29,16 +29,13 @@ pub(crate) type Changed = BTreeMap<String, BTreeSet<TaskId>>;
 pub(super) async fn await_healthy(
     client: &Client,
     stack: &Stack,
-    changed: Changed,
+    (deployed, changed): (&[ServiceView], Changed),
     timeout: Option<Duration>,
     observer: WaitObserver<'_>,
 ) -> Result<(), Failure> {
-    let deployed = services_of(client, stack).await?;
     await_tasks(client, stack, changed, timeout, observer).await?;
     let current = services_of(client, stack).await?;
-    let is_replaced =
-        |view: &&ServiceView| deployed.iter().any(|old| old.name() == view.name() && old.spec().is_other_release(view.spec()));
-    if let Some(name) = current.iter().find(is_replaced).map(ServiceView::name) {
+    if let Some(name) = first_replaced(deployed, &current) {
         let failure =
             Failure::new("E0305", format!("{name} does not run this release, because a rollback or another change has replaced it"));
         return Err(failure.exit(Exit::RolledBack).fix(format!("see who changed it: cluster service history {name}")));
@@ -48,7 +45,14 @@ pub(super) async fn await_healthy(
     Err(view.warnings().fold(failure, Failure::cause).exit(Exit::Tasks).fix("find the cause: cluster doctor NODE"))
 }
 
-async fn services_of(client: &Client, stack: &Stack) -> Result<Vec<ServiceView>, Failure> {
+/// Returns a service that has other containers, routes or ports than the deploy has given it.
+pub(super) fn first_replaced<'v>(deployed: &[ServiceView], current: &'v [ServiceView]) -> Option<&'v str> {
+    let is_replaced =
+        |view: &&ServiceView| deployed.iter().any(|old| old.name() == view.name() && old.spec().is_other_release(view.spec()));
+    current.iter().find(is_replaced).map(ServiceView::name)
+}
+
+pub(super) async fn services_of(client: &Client, stack: &Stack) -> Result<Vec<ServiceView>, Failure> {
     let mut views = client.all::<ServiceView>().await?;
     views.retain(|view| stack.services.iter().any(|service| service.spec.name == view.name()));
     Ok(views)

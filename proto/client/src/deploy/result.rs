@@ -7,7 +7,7 @@ use cluster_types::release::ReleaseOutcome;
 use tokio::time::Instant;
 
 use super::aftermath;
-use super::health::{Changed, await_healthy};
+use super::health::{Changed, await_healthy, first_replaced, services_of};
 use crate::releases::{self, ReleaseView};
 use crate::wait::{WaitObserver, quoted};
 use crate::{Cause, Client, Exit, Failure};
@@ -43,7 +43,8 @@ async fn follow(
 ) -> Result<(), Failure> {
     let deadline = timeout.map(|timeout| Instant::now() + timeout);
     let number = if number == 0 { release_in_progress(client, stack).await? } else { number };
-    let waited = await_healthy(client, stack, changed, timeout, observer).await;
+    let deployed = services_of(client, stack).await?;
+    let waited = await_healthy(client, stack, (&deployed, changed), timeout, observer).await;
     if number == 0 {
         return waited;
     }
@@ -66,6 +67,11 @@ async fn follow(
             let failure =
                 if pb.may_undo { failure.fix(format!("return the whole stack: cluster rollback -p {}", stack.name)) } else { failure };
             Err(with_notes(failure, pb.notes.clone()))
+        }
+        (ReleaseOutcome::Succeeded, Err(failure)) if failure.exit == Exit::RolledBack => {
+            // The managers try a release again if the earlier version has failed too.
+            let is_back = first_replaced(&deployed, &services_of(client, stack).await?).is_none();
+            if is_back { Ok(()) } else { Err(failure) }
         }
         (_, waited) => waited,
     }

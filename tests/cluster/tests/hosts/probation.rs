@@ -288,7 +288,7 @@ fn containers_that_serve_errors_for_lack_of_a_connection_undo_nothing() {
 }
 
 #[test]
-fn a_return_that_meets_an_outage_completes_after_it() {
+fn a_release_whose_return_meets_the_same_outage_is_tried_again() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let (project, options) =
         (Project::new(&lab, "shop"), "deploy: {update_config: {order: stop-first}, rollback_config: {order: stop-first}}");
@@ -301,8 +301,10 @@ fn a_return_that_meets_an_outage_completes_after_it() {
     assert!(why.contains("run the earlier version"), "{why}");
     set_outside(&lab, 200);
     lab.until("the site answers", || (status_of(&lab, "GET", "index.cgi") == "200").then_some(()));
-    lab.until("the return completes", || (results(&lab, "m1", "shop") == ["succeeded", "undone"]).then_some(()));
-    assert!(cluster(&lab, "history -p shop 2").contains("deploy it again"));
+    assert!(deployed.err.contains("is tried once more"), "{deployed:?}");
+    let has_succeeded = || (results(&lab, "m1", "shop") == ["succeeded", "succeeded"]).then_some(());
+    lab.until_after(std::time::Duration::from_secs(60), "the second try succeeds", has_succeeded);
+    assert!(cluster(&lab, "service history shop-site").contains("tried again"));
 }
 
 #[test]

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::release::Release;
+use cluster_types::release::{ChangedService, Release};
 use cluster_types::verdict::{Fault, FaultKind, Verdict};
 use cluster_types::{Cause, NodeId, NodeState, ONE_OFF_LABEL, Service, Version};
 
@@ -20,20 +20,41 @@ pub(crate) enum Member {
     Failed(Fault),
     /// A user has removed it, or has given it other containers.
     Replaced(String),
+    /// A user has given it an earlier spec.
+    RolledBack(String),
 }
 
-/// Returns the states of the services that a release has changed. `find` returns the service with a name.
-pub(crate) fn forward(release: &Release, find: impl Fn(&str) -> Option<Arc<Service>>) -> Vec<(String, Member)> {
+impl Member {
+    /// Describes what has taken the service out of its release, if anything has.
+    pub(crate) fn replacement(&self) -> Option<&str> {
+        match self {
+            Self::Replaced(reason) | Self::RolledBack(reason) => Some(reason),
+            Self::Serving | Self::Waiting | Self::Failed(_) => None,
+        }
+    }
+}
+
+/// Returns the services that a release has changed, and that no later release in effect has changed again.
+pub(super) fn of<'r>(view: &View, release: &'r Release) -> Vec<(&'r String, &'r ChangedService)> {
+    let all = view.releases_of(&release.stack).map(|(_, other)| other);
+    let later = Vec::from_iter(all.filter(|other| other.number > release.number && !other.result.state.has_returned()));
+    release.changed.iter().filter(|(name, _)| later.iter().all(|other| !other.changed.contains_key(*name))).collect()
+}
+
+/// Returns the states of those services. `find` returns the service with a name.
+pub(crate) fn forward(view: &View, release: &Release, find: impl Fn(&str) -> Option<Arc<Service>>) -> Vec<(String, Member)> {
     let state = |name: &String, since: Version| match (release.services.get(name), find(name)) {
         (None, _) => Member::Serving,
         (Some(_), None) => Member::Replaced(format!("{name} was removed")),
         (Some(wanted), Some(service)) if wanted.is_other_release(&service.spec) => {
-            let verb = if service.history.last().is_some_and(|revision| revision.restores.is_some()) { "rolled back" } else { "changed" };
-            Member::Replaced(format!("{name} was {verb} by {}", service.author.by))
+            match service.history.last().is_some_and(|revision| revision.restores.is_some()) {
+                true => Member::RolledBack(format!("{name} was rolled back by {}", service.author.by)),
+                false => Member::Replaced(format!("{name} was changed by {}", service.author.by)),
+            }
         }
         (Some(_), Some(service)) => of_verdict(&service, since),
     };
-    release.changed.iter().map(|(name, changed)| (name.clone(), state(name, changed.since))).collect()
+    of(view, release).into_iter().map(|(name, changed)| (name.clone(), state(name, changed.since))).collect()
 }
 
 /// Returns the states of the services that the undoing of a release has returned.
@@ -67,7 +88,7 @@ pub(crate) fn held_up<'v>(view: &'v View, members: &[(String, Member)]) -> Vec<&
     let is_blameless = |member: &Member| match member {
         Member::Serving | Member::Waiting => true,
         Member::Failed(fault) => fault.kind == FaultKind::Interruption,
-        Member::Replaced(_) => false,
+        Member::Replaced(_) | Member::RolledBack(_) => false,
     };
     if !members.iter().all(|(_, member)| is_blameless(member)) {
         return Vec::new();

@@ -9,9 +9,9 @@ use cluster_types::{
     Author, Change, IdStream, JobStatus, Lifecycle, Meta, Named, NamedContent, NamedId, NamedStep, Object, ObjectKey, Service, stack_of,
 };
 
-use super::NewRelease;
 use super::jobs::has_completed;
 use super::members::{self, Member};
+use super::{NewRelease, decision, retry};
 use crate::base::stack_objects::belongs_to;
 use crate::planning::stack::{Plan, StackSpec};
 use crate::queries::releases::{self, Stored};
@@ -65,15 +65,17 @@ fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, autho
     let mut first = if before.is_empty() || is_emptied { earlier.drain(..).map(|(named, _)| removal(named)).collect() } else { Vec::new() };
     if is_emptied || touched.is_empty() && !earlier.is_empty() {
         plan.changes.extend(first);
-        if let Some(change) = update_inputs(&earlier, new) {
+        for change in update_inputs(&earlier, new).into_iter().chain(earlier.last().and_then(|last| end_retry(view, *last, new))) {
             plan.changes.push(change);
             plan.changes_records = true;
         }
         return None;
     }
     let last = earlier.last().copied();
-    let ending = last.and_then(|last| Some((last, ending(view, last)?)));
-    let state = ending.as_ref().map(|(_, result)| result.state).or(last.map(|(_, release)| release.result.state));
+    let number = last.map_or(1, |(_, release)| release.number + 1);
+    let ending_of = |stored: Stored<'_>| ending(view, stored, number).filter(|_| !keeps_waiting(view, stored.1, &touched));
+    let endings = Vec::from_iter(earlier.iter().filter_map(|stored| Some((*stored, ending_of(*stored)?))));
+    let state = last.map(|last| ending_of(last).map_or(last.1.result.state, |result| result.state));
     let has_worked = |(_, release): &Stored<'_>| release.may_undo || release.result.state == ReleaseState::Succeeded;
     let has_fallback = !before.is_empty() && (last.is_none() || state == Some(ReleaseState::Succeeded) || earlier.iter().any(has_worked));
     let is_running = |service: &&&Arc<Service>| service.job.as_ref().is_some_and(JobStatus::is_running);
@@ -84,7 +86,7 @@ fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, autho
     let release = Release {
         completed,
         stack: stack.to_owned(),
-        number: last.map_or(1, |(_, release)| release.number + 1),
+        number,
         origin: new.origin.clone(),
         commit: new.commit.clone(),
         traits: new.traits.clone(),
@@ -93,14 +95,17 @@ fn record_one(view: &View, stack: &str, plan: &mut Plan, new: &NewRelease, autho
         newest_deploy: last.and_then(|(_, release)| release.newest_deploy),
         ..Release::default()
     };
-    let (id, number) = (id_of(seed), release.number);
+    let id = id_of(seed);
     let (name, content) = (Release::object_name(stack, number), NamedContent::Release(Box::new(release)));
     let named = Named { meta: Meta::default(), id, name, labels: [].into(), author: author.clone(), content };
     let step = |step| Change::Named(id, NamedStep::Release(step));
-    first.extend(ending.map(|(last, result)| decision(last, result)));
+    let superseded = endings.iter().filter(|((_, it), result)| it.number + 1 < number && result.state == ReleaseState::Superseded);
+    let names = |release: &Release| members::of(view, release).into_iter().map(|(name, _)| name.clone()).collect();
+    let older = Vec::from_iter(superseded.map(|((named, it), _)| Some((named.id, names(it)))));
+    first.extend(endings.into_iter().map(|(stored, result)| decision(stored, result)));
     first.extend([Change::Create(Object::Named(Arc::new(named))), step(ReleaseStep::Begin)]);
     plan.changes.splice(0..0, first);
-    plan.changes.push(step(ReleaseStep::Record { previous }));
+    plan.changes.extend([previous].into_iter().chain(older).map(|previous| step(ReleaseStep::Record { previous })));
     plan.changes.extend(matches!(new.origin, Origin::Deploy | Origin::Promotion(..)).then(|| step(ReleaseStep::Queue)));
     plan.changes.extend(expired(view, &earlier));
     Some(number)
@@ -116,16 +121,34 @@ fn update_inputs(releases: &[Stored<'_>], new: &NewRelease) -> Option<Change> {
     (!is_known).then(|| Change::Named(named.id, NamedStep::Release(ReleaseStep::Inputs(inputs.clone()))))
 }
 
+/// Ends the chance of a second try, because a user has asked for the specs to which the release has returned.
+fn end_retry(view: &View, last: Stored<'_>, new: &NewRelease) -> Option<Change> {
+    retry::of_release(last.1, view.service_by_name(&last.1.result.service)?).filter(|_| !matches!(new.origin, Origin::Variables(_)))?;
+    Some(decision(last, ReleaseResult { state: ReleaseState::Undone, ..last.1.result.clone() }))
+}
+
 /// Returns the ID of the release that [`record`] creates with a seed.
 #[must_use]
 pub fn id_of(seed: u128) -> NamedId {
     IdStream::new(2, seed).next_id()
 }
 
-/// Returns the result of an open release that another one follows. One that only waits for a host stays in effect,
-/// because its other services may have served for a long time.
-fn ending(view: &View, stored: Stored<'_>) -> Option<ReleaseResult> {
-    let all = members::forward(stored.1, |name| view.service_by_name(name).cloned());
+/// Returns whether a release stays in progress beside one that changes the `touched` services. It does if it only waits
+/// for the promotion of other services, which can take days.
+fn keeps_waiting(view: &View, release: &Release, touched: &BTreeSet<String>) -> bool {
+    let all = members::forward(view, release, |name| view.service_by_name(name).cloned());
+    let unfinished = Vec::from_iter(all.iter().filter(|(_, member)| *member != Member::Serving));
+    let is_held = |service: &Arc<Service>| service.awaits_user() || service.awaits_canary_analysis();
+    let waits = |(name, member): &&(String, Member)| {
+        *member == Member::Waiting && !touched.contains(name) && view.service_by_name(name).is_some_and(is_held)
+    };
+    release.result.state == ReleaseState::InProgress && !unfinished.is_empty() && unfinished.iter().all(waits)
+}
+
+/// Returns the result of an open release that the one with the number `next` follows. One that only waits for a host
+/// stays in effect, because its other services may have served for a long time.
+fn ending(view: &View, stored: Stored<'_>, next: u64) -> Option<ReleaseResult> {
+    let all = members::forward(view, stored.1, |name| view.service_by_name(name).cloned());
     let serving = all.iter().filter(|(_, member)| *member == Member::Serving).count();
     let result = stored.1.result.clone();
     match (result.state, members::held_up(view, &all).first()) {
@@ -138,7 +161,7 @@ fn ending(view: &View, stored: Stored<'_>) -> Option<ReleaseResult> {
             ..result
         }),
         (ReleaseState::InProgress, _) => {
-            let reason = format!("release {} replaced it before it had served", stored.1.number + 1);
+            let reason = format!("release {next} replaced it before it had served");
             Some(ReleaseResult { state: ReleaseState::Superseded, reason, ..result })
         }
         (ReleaseState::Undoing, _) => Some(ReleaseResult { state: ReleaseState::Undone, ..result }),
@@ -149,9 +172,11 @@ fn ending(view: &View, stored: Stored<'_>) -> Option<ReleaseResult> {
 /// Returns the services for which an undoing must go back further than the previous release.
 fn unproven(view: &View, previous: &Release, state: ReleaseState, touched: &BTreeSet<String>) -> BTreeSet<String> {
     let kept = kept_while_host_is_down(view, previous);
+    let all = members::forward(view, previous, |name| view.service_by_name(name).cloned());
+    let is_given_up = all.iter().any(|(_, member)| matches!(member, Member::RolledBack(_)));
     let is_unproven = |name: &String, has_earlier: bool| match state {
         ReleaseState::Superseded => previous.result.state.is_open(),
-        ReleaseState::Failed => has_earlier && touched.contains(name) && !kept.contains(name),
+        ReleaseState::Failed => has_earlier && (is_given_up || touched.contains(name)) && !kept.contains(name),
         _ => false,
     };
     previous.changed.iter().filter(|(name, changed)| is_unproven(name, changed.before.is_some())).map(|(name, _)| name.clone()).collect()
@@ -160,7 +185,7 @@ fn unproven(view: &View, previous: &Release, state: ReleaseState, touched: &BTre
 /// Returns the services to which an undoing may return although their release waits for a host. A job is not among
 /// those that wait, because a return does not run it, and neither is a service that needs such a job.
 fn kept_while_host_is_down(view: &View, release: &Release) -> BTreeSet<String> {
-    let all = members::forward(release, |name| view.service_by_name(name).cloned());
+    let all = members::forward(view, release, |name| view.service_by_name(name).cloned());
     let waiting = members::held_up(view, &all);
     if waiting.is_empty() {
         return BTreeSet::new();
@@ -182,9 +207,4 @@ fn expired(view: &View, earlier: &[Stored<'_>]) -> Vec<Change> {
 /// Returns the change that removes a release.
 pub(crate) fn removal(named: &Named) -> Change {
     Change::Remove { key: ObjectKey::Named(named.id), expect: None }
-}
-
-/// Returns the change that sets the result of a release, unless another one has done so first.
-pub(crate) fn decision((named, release): Stored<'_>, result: ReleaseResult) -> Change {
-    Change::Named(named.id, NamedStep::Release(ReleaseStep::Decide { decided: release.decided, result }))
 }

@@ -138,8 +138,21 @@ fn whole_release<'v>(view: &'v View, stack: &str, number: u64) -> Result<(&'v Re
     let (_, target) =
         releases::find(view, stack, number).ok_or_else(|| Refusal::missing(format!("stack {stack} has no release {number}"), stack))?;
     let mut specs: Specs = view.services().filter(|it| belongs_to(it, stack)).map(|it| (it.spec.name.clone(), None)).collect();
-    specs.extend(target.services.iter().map(|(name, spec)| (name.clone(), Some(Arc::clone(spec)))));
+    for (name, spec) in &target.services {
+        specs.insert(name.clone(), Some(Arc::clone(before_abandoned_canary(view, target, spec).unwrap_or(spec))));
+    }
     Ok((target, Some(target), specs))
+}
+
+/// Returns the spec that the other replicas ran, if a spec of `target` was only a canary of an earlier release, and that
+/// canary was never promoted.
+fn before_abandoned_canary<'v>(view: &'v View, target: &Release, spec: &Arc<ServiceSpec>) -> Option<&'v Arc<ServiceSpec>> {
+    let in_effect =
+        view.releases_of(&target.stack).map(|(_, it)| it).filter(|it| it.number <= target.number && !it.result.state.has_returned());
+    let maker = in_effect.filter(|it| it.changed.contains_key(&spec.name)).last()?;
+    let is_abandoned = maker.number < target.number && matches!(maker.result.state, ReleaseState::Superseded | ReleaseState::Failed);
+    let is_its_canary = spec.update.canary > 0 && maker.services.get(&spec.name) == Some(spec);
+    maker.changed.get(&spec.name)?.before.as_ref().filter(|_| is_abandoned && is_its_canary)
 }
 
 /// Returns the last release, the release whose state it has left if that is known, and the earlier specs of what it changed.

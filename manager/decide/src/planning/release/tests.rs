@@ -1,5 +1,6 @@
 //! Tests of the results of releases, of their undoing, and of rollbacks.
 
+mod outages;
 mod overlap;
 mod verdicts;
 

@@ -8,14 +8,16 @@ use cluster_types::release::{ChangedService, Origin, ReleaseResult, ReleaseState
 use cluster_types::{Author, Change, ServiceSpec, bug};
 
 use super::jobs::{has_completed, is_at_work, keep_completed, stopped_runs};
-use super::record::decision;
-use super::rescaled_by;
 use super::rollback::{check_volumes, lost_jobs, other_volumes};
+use super::{decision, rescaled_by};
 use crate::planning::stack::{Restoration, SecretVersions, restore};
 use crate::queries::releases::Stored;
 
 /// The most problems that a result lists.
 const MAX_PROBLEMS: usize = 5;
+
+/// What the result of a failed release that stays says about its future.
+const RECOVERY: &str = "If the cause is an outage, the release succeeds by itself after it.";
 
 /// The releases that a return leaves: the one that has brought a failed version, and those that were built on it.
 pub(crate) struct Undo<'v> {
@@ -72,7 +74,7 @@ impl<'v> Undo<'v> {
         if held.contains(&failure.service) {
             return Err(vec![format!(
                 "It is not undone, because {} has written to its data, which the earlier image may be unable to read. If that image can, \
-                 run `cluster rollback -p {stack}`, and set `x-older-image: allow` for the future.",
+                 run `cluster rollback -p {stack}`, and set `x-older-image: allow` for the future. {RECOVERY}",
                 failure.service
             )]);
         }
@@ -88,6 +90,9 @@ impl<'v> Undo<'v> {
         check_volumes(view, &wanted.specs).map_err(|refusal| vec![cannot(refusal.what)])?;
         let plan = restore(view, &wanted, author, seed)
             .map_err(|problems| Vec::from_iter(problems.iter().take(MAX_PROBLEMS).map(|problem| cannot(problem.to_string()))))?;
+        if plan.changes.is_empty() {
+            return Err(vec![format!("It is not undone, because the last release that has served has the same specs. {RECOVERY}")]);
+        }
         failure.notes = self.notes(view, &wanted, held);
         failure.notes.extend(stopped_runs(view, &plan).into_iter().map(|note| note + "."));
         let returned = (wanted.specs.into_keys().collect(), view.index());

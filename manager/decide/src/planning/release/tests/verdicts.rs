@@ -199,42 +199,6 @@ fn a_release_on_top_of_a_broken_one_does_not_excuse_it() {
     assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone, Undone], "web:1"));
 }
 
-/// Deploys two versions of a single replica with a volume. Neither can start during the second deploy, but both can afterward.
-fn recover_from_outage(allows_older_image: bool) -> Testbed {
-    let mut bed = cluster();
-    let stack = |image| changed(image, |spec| spec.release_policy_mut().allows_older_image = Some(allows_older_image));
-    begin_deploy(&mut bed, &stack("db:1"));
-    finish(&mut bed);
-    bed.broken.insert("db:2".to_owned());
-    begin_deploy(&mut bed, &stack("db:2"));
-    let id = bed.view().service_by_name("shop-db").unwrap().id;
-    let first = bed.view().tasks_of_service(id).map(|task| task.id).next().unwrap();
-    while bed.view().task(first).is_some_and(|task| task.should_run()) {
-        run_for(&mut bed, 1);
-    }
-    bed.broken.insert("db:1".to_owned());
-    run_for(&mut bed, 120);
-    assert_eq!(results(&bed), [Succeeded, if allows_older_image { UndoFailed } else { Failed }]);
-    bed.broken.clear();
-    run_for(&mut bed, 180);
-    bed
-}
-
-#[test]
-fn a_failed_return_completes_when_the_earlier_version_recovers() {
-    let bed = recover_from_outage(true);
-    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone], "db:1"));
-    let view = bed.view();
-    let notes = &crate::queries::releases::latest(&view, "shop").unwrap().1.result.notes;
-    assert!(notes.last().unwrap().contains("deploy it again"), "{notes:?}");
-}
-
-#[test]
-fn a_failed_release_that_stays_succeeds_when_it_recovers() {
-    let bed = recover_from_outage(false);
-    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Succeeded], "db:2"));
-}
-
 #[test]
 fn a_release_has_no_result_while_its_canaries_await_their_analysis_or_a_user() {
     for analysis in [Some(Duration::from_secs(600)), None] {
@@ -249,4 +213,75 @@ fn a_release_has_no_result_while_its_canaries_await_their_analysis_or_a_user() {
         }
         assert_eq!(results(&bed), [Succeeded, ReleaseState::InProgress], "{analysis:?}");
     }
+}
+
+/// Returns a stack whose `web` updates one canary first.
+fn with_canary(web: &str, worker: &str) -> StackSpec {
+    let mut stack = stack_of_images("shop", &[("web", web), ("worker", worker)]);
+    let spec = &mut stack.services[0].spec;
+    (spec.mode, spec.update.canary) = (ServiceMode::Replicated { replicas: 2 }, 1);
+    stack
+}
+
+fn deploy_with_canaries(versions: &[(&str, &str)]) -> Testbed {
+    let mut bed = cluster();
+    for (web, worker) in versions {
+        begin_deploy(&mut bed, &with_canary(web, worker));
+        run_for(&mut bed, 60);
+    }
+    bed
+}
+
+fn web(bed: &Testbed) -> Arc<Service> {
+    Arc::clone(bed.view().service_by_name("shop-web").unwrap())
+}
+
+#[test]
+fn a_canary_keeps_waiting_while_releases_of_other_services_succeed_or_fail() {
+    let mut bed = deploy_with_canaries(&[("web:1", "worker:1"), ("web:2", "worker:2"), ("web:2", "worker:3"), ("web:2", "broken")]);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, ReleaseState::InProgress, Succeeded, Undone], "web:2 worker:3"));
+    let web = web(&bed);
+    bed.apply(vec![Change::Service(web.id, ServiceStep::Control(web.spec_version, RolloutAction::Promote))]);
+    run_for(&mut bed, 60);
+    assert_eq!(results(&bed), [Succeeded, Succeeded, Succeeded, Undone]);
+}
+
+#[test]
+fn no_undoing_returns_to_a_canary_that_an_older_release_has_left_waiting() {
+    let bed = deploy_with_canaries(&[("web:1", "worker:1"), ("web:2", "worker:2"), ("web:2", "worker:3"), ("broken", "worker:3")]);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Superseded, Succeeded, Undone], "web:1 worker:3"));
+}
+
+#[test]
+fn a_canary_that_fails_beside_a_later_release_is_undone() {
+    let mut bed = deploy_with_canaries(&[("web:1", "worker:1"), ("web:2", "worker:1"), ("web:2", "worker:3")]);
+    bed.broken.insert("web:2".to_owned());
+    run_for(&mut bed, 90);
+    assert_eq!((results(&bed), images(&bed).as_str()), (vec![Succeeded, Undone, Undone], "web:1 worker:1"));
+}
+
+#[test]
+fn a_release_is_not_called_undone_while_its_other_services_run_it() {
+    for (worker, result) in [("worker:1", Superseded), ("worker:2", Failed)] {
+        let mut bed = deploy_with_canaries(&[("web:1", "worker:1"), ("web:2", worker)]);
+        let web = web(&bed);
+        bed.roll_back(web.id, web.history[0].spec_version, &Author::default());
+        run_for(&mut bed, 60);
+        assert_eq!(results(&bed), [Succeeded, result]);
+        begin_deploy(&mut bed, &with_canary("web:2", worker));
+        run_for(&mut bed, 60);
+        roll_back(&mut bed, None).unwrap();
+        assert_eq!(images(&bed), "web:1 worker:1");
+    }
+}
+
+#[test]
+fn a_rollback_does_not_spread_a_canary_that_was_abandoned_after_its_target() {
+    let mut bed = deploy_with_canaries(&[("web:1", "worker:1"), ("web:2", "worker:1"), ("web:2", "worker:3")]);
+    let web = web(&bed);
+    bed.roll_back(web.id, web.history[0].spec_version, &Author::default());
+    run_for(&mut bed, 60);
+    roll_back(&mut bed, None).unwrap();
+    roll_back(&mut bed, Some(3)).unwrap();
+    assert_eq!(images(&bed), "web:1 worker:3");
 }
