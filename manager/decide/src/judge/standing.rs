@@ -254,7 +254,7 @@ impl Check<'_> {
         let is_updated = scope.update(self.service).is_some();
         let has_exits = self.judgment.is_some() && !exits::left_to_judge(draft, self.service).is_empty();
         let running = Vec::from_iter(wanted.iter().filter(|task| task.status.is_serving() && self.is_current(draft, task)));
-        if is_updated && has_way_back && !has_exits {
+        if is_updated && (has_way_back || self.precedes_retry()) && !has_exits {
             return self.of_answers(draft, &running);
         }
         let period = |task: &Task| match task.failures {
@@ -277,10 +277,15 @@ impl Check<'_> {
         }
     }
 
+    /// Returns whether the change is a return that must show the end of an outage, because the second try follows its success.
+    fn precedes_retry(&self) -> bool {
+        self.judgment.and_then(Judgment::retry).is_some_and(|retry| retry.is_due)
+    }
+
     /// An update admits tasks that fail as the old ones do at that time, but that is no success yet.
     fn of_answers(&self, draft: &mut Draft<'_>, running: &[&Arc<Task>]) -> Standing {
         let (request, required) = (admission::request(&self.service.spec), admission::required(self.service));
-        let (is_interrupted, mut failing) = (self.judgment.is_some_and(|judgment| judgment.stays), None);
+        let (is_interrupted, mut failing) = (self.judgment.is_some_and(|judgment| judgment.stays) || self.precedes_retry(), None);
         for task in running {
             match admission::of(draft, self.service, task, request.as_ref(), self.began) {
                 Admission::Passed(Some(answer)) if answer.quality() == Quality::ServerError && required > Quality::ServerError => {
