@@ -6,7 +6,8 @@ use std::time::Duration;
 use clap::Args;
 use cluster_api::pb;
 use cluster_api::status::code;
-use cluster_client::{Client, Failure, adoptions, call_with_timeout};
+use cluster_client::spec::value;
+use cluster_client::{Client, Failure, adoptions, call_with_timeout, leave};
 
 use super::unlock::wait_until_started;
 use crate::print;
@@ -16,17 +17,20 @@ const LIST_TIMEOUT: Duration = Duration::from_secs(1);
 /// Arguments of `cluster leave`.
 #[derive(Debug, Args)]
 pub(crate) struct Leave {
-    /// Leave even if the managers are unreachable or the cluster would lose its quorum
+    /// Leave at once, even if that stops jobs, strands data or loses the quorum, or the managers are unreachable
     #[arg(short, long)]
     force: bool,
+    /// Maximum time to wait for jobs, handovers and copies of backups, or 0 for no limit [default: 5m]
+    #[arg(long, value_name = "DURATION", value_parser = value::duration, env = "CLUSTER_TIMEOUT")]
+    timeout: Option<Duration>,
 }
 
 impl Leave {
     /// Leaves the cluster.
     pub(crate) async fn run(self, client: &Client) -> Result<(), Failure> {
         let adoptions = open_adoptions(client).await;
-        let left = call_with_timeout(client.local()?.leave(pb::LeaveRequest { force: self.force })).await;
-        match left {
+        let waiting = |work: &str| print::status(&format!("this node is drained, and waits because {work}"));
+        match leave::leave(client, self.force, self.timeout.unwrap_or(leave::DEFAULT_TIMEOUT), &waiting).await {
             Err(failure) if self.force && failure.code.as_deref() == Some(code::LOCKED) => {
                 call_with_timeout(client.lock()?.abandon(pb::AbandonRequest {})).await?;
                 wait_until_started(client).await?;
@@ -34,7 +38,7 @@ impl Leave {
                     "The cluster was not notified. If it has other managers, run this on one of them: cluster node rm --force HOST",
                 );
             }
-            left => warn_about_volumes(left?.volumes),
+            left => warn_about_volumes(left?),
         }
         if !adoptions.is_empty() {
             print::status(&format!(

@@ -23,7 +23,7 @@ pub(crate) struct Uninstall {
     /// Hosts to uninstall from, each as USER@HOST[:PORT], or `here` for this host
     #[arg(required = true, value_name = "USER@HOST")]
     machines: Vec<Destination>,
-    /// Uninstall even if the managers are unreachable or the cluster would lose its quorum
+    /// Uninstall at once, even if that stops jobs, strands data or loses the quorum, or the managers are unreachable
     #[arg(short, long)]
     force: bool,
     #[command(flatten)]

@@ -19,13 +19,15 @@ pub struct RemoteStore {
     host: String,
     /// The process, and the ID of the last request.
     connection: Mutex<(Process, u64)>,
+    on_failed_write: Box<dyn Fn(&str) + Send + Sync>,
 }
 
 impl RemoteStore {
-    /// Uses a process that has been given the job of serving a repository.
+    /// Uses a process that has been given the job of serving a repository. `on_failed_write` gets the
+    /// reason whenever the node does not store a file.
     #[must_use]
-    pub fn new(host: &str, process: Process) -> Self {
-        Self { host: host.to_owned(), connection: Mutex::new((process, 0)) }
+    pub fn new(host: &str, process: Process, on_failed_write: impl Fn(&str) + Send + Sync + 'static) -> Self {
+        Self { host: host.to_owned(), connection: Mutex::new((process, 0)), on_failed_write: Box::new(on_failed_write) }
     }
 
     /// Deletes the node's copy.
@@ -68,7 +70,8 @@ impl Store for RemoteStore {
     }
 
     async fn put(&self, file: &File, data: Bytes) -> Result<(), String> {
-        self.call(pb::StorageRequest { data, ..request(StorageOperation::StoragePut, file) }).await.map(drop)
+        let stored = self.call(pb::StorageRequest { data, ..request(StorageOperation::StoragePut, file) }).await;
+        stored.map(drop).inspect_err(|reason| (self.on_failed_write)(reason))
     }
 
     async fn delete(&self, file: &File) -> Result<(), String> {

@@ -3,6 +3,7 @@
 pub mod admission;
 pub mod assignment;
 pub mod clocks;
+pub mod departure;
 pub(crate) mod encryption;
 pub mod liveness;
 pub mod membership;

@@ -9,6 +9,7 @@ pub mod file_copies;
 pub(crate) mod holds;
 pub(crate) mod host_ties;
 pub(crate) mod job_order;
+pub mod job_work;
 pub(crate) mod lifecycle;
 pub(crate) mod lost_runs;
 pub mod ownership;

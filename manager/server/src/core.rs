@@ -64,6 +64,8 @@ pub(crate) struct Core {
     pub(crate) arrivals: tokio::sync::broadcast::Sender<NodeId>,
     /// Whether a node that the state has never had has tried to connect during a recovery.
     pub(crate) has_met_newer_node: AtomicBool,
+    /// Held while a node is checked and removed, so that two nodes never each rely on the other's copy of some data.
+    pub(crate) departures: tokio::sync::Mutex<()>,
     pub(crate) looks: ViewRounds,
     ahead: Mutex<PrefetchPlan>,
     whole_services: Mutex<WholeServices>,
@@ -108,6 +110,7 @@ impl Core {
     pub(crate) fn new(raft: Raft, config: ManagerConfig, credentials: Credentials) -> Self {
         Self {
             has_met_newer_node: AtomicBool::new(false),
+            departures: tokio::sync::Mutex::default(),
             node: credentials.identity().node,
             time_trust: time::TimeTrust::start(config.clock.as_ref(), config.history_dir.as_deref(), raft.view().time()),
             raft,

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use cluster_api::pb;
 use cluster_api::status::code;
 use cluster_async::compile_once;
-use cluster_client::{Client, Exit, Failure, NodeView, call_with_timeout, call_without_timeout, request_id};
+use cluster_client::{Client, Exit, Failure, NodeView, call_with_timeout, leave, request_id};
 use cluster_host::socket::GROUP;
 use nix::unistd::Group;
 use tokio::time::sleep;
@@ -119,7 +119,9 @@ async fn leave(force: bool, tell: Reporter<'_>) -> Result<(), Failure> {
         await_demotion(&client).await.map_err(|failure| anyway(failure, note))?;
         tell(ReportLine::new(StepStatus::Ok, "manager", "demoted to a worker"));
     }
-    call_without_timeout(client.local()?.leave(pb::LeaveRequest { force })).await.map_err(|failure| anyway(failure, note))?;
+    let waiting = |work: &str| tell(ReportLine::new(StepStatus::Warn, "cluster", format!("waiting, because {work}")));
+    let left = leave::leave(&client, force, leave::DEFAULT_TIMEOUT, &waiting).await;
+    left.map_err(|failure| if failure.note.is_some() { failure } else { anyway(failure, note) })?;
     tell(ReportLine::new(StepStatus::Ok, "cluster", "left the cluster and removed this host's service containers"));
     Ok(())
 }

@@ -67,6 +67,8 @@ pub mod code {
     pub const TAKEN_OVER: &str = "E0421";
     /// A deploy would stop a running job halfway.
     pub const JOB_RUNNING: &str = "E0422";
+    /// A node cannot leave yet, because it is still finishing or handing over its work.
+    pub const LEAVING: &str = "E0423";
     /// There is no leader, because too few managers are reachable.
     pub const NO_LEADER: &str = "E0501";
     /// The operation would cause a loss of quorum.

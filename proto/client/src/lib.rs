@@ -22,6 +22,7 @@ mod events;
 mod failure;
 pub mod history;
 mod inspect;
+pub mod leave;
 mod log_cursor;
 mod logs;
 mod model;

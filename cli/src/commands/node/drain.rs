@@ -15,8 +15,8 @@ use crate::commands::volume::relocate::{move_elsewhere, move_idle_volumes};
 use crate::print;
 use crate::render::age;
 use crate::watch::drain::DrainProgress;
-use crate::watch::progress::WaitOutcome;
-use crate::watch::screen::Screen;
+use crate::watch::progress::{ProgressUpdate, WaitOutcome};
+use crate::watch::screen::{ProgressReporter, Screen};
 use crate::watch::{ChangeWatcher, POLL_INTERVAL};
 
 /// How long to wait if neither `--timeout` nor `--deadline` is given.
@@ -115,6 +115,11 @@ impl DrainNode {
                         if self.move_volumes {
                             move_idle_volumes(client, node.node.id, screen).await.inspect_err(|_| report.close())?;
                         }
+                        let until = (!timeout.is_zero()).then(|| Instant::now() + timeout);
+                        if wait_for_copies(client, node, until, &report).await.inspect_err(|_| report.close())? {
+                            // The final message has the time that the drain has taken.
+                            continue;
+                        }
                         report.done(end, next.as_deref());
                         let advice = "their services cannot start until you end the drain or move them; see `cluster status`";
                         super::remaining_volumes::warn(client, node.node.id, hostname, advice).await;
@@ -142,6 +147,39 @@ impl DrainNode {
             changes.next(end.map_or(next, |end| end.min(next))).await;
         }
     }
+}
+
+/// Waits until other nodes have the backups that the node stores. Returns whether there were any.
+async fn wait_for_copies(client: &Client, node: &NodeView, until: Option<Instant>, report: &ProgressReporter) -> Result<bool, Failure> {
+    let (hostname, mut known) = (node.name(), String::new());
+    loop {
+        let is_late = until.is_some_and(|until| Instant::now() >= until);
+        let request = pb::GetDrainRequest { reference: node.node.id.to_string() };
+        match client.read(client.control().get_drain(request)).await {
+            Ok(drain) if drain.awaited_copies.is_empty() => return Ok(!known.is_empty()),
+            Ok(drain) if is_late || !drain.copy_obstacle.is_empty() => return Err(copy_failure(hostname, drain)),
+            Ok(drain) if drain.awaited_copies != known => {
+                let now = format!("copying {} to other nodes", drain.awaited_copies);
+                let mut step = ProgressUpdate::from_count(0, 1, "copied", &now);
+                step.lines = vec![now];
+                report.step(&step);
+                known = drain.awaited_copies;
+            }
+            Err(failure) if is_late || failure.exit != Exit::Unavailable => return Err(failure),
+            Ok(_) | Err(_) => {}
+        }
+        tokio::time::sleep(POLL_INTERVAL).await;
+    }
+}
+
+fn copy_failure(hostname: &str, drain: pb::GetDrainResponse) -> Failure {
+    let what = format!("{hostname} has no tasks left, but has yet to pass on {}", drain.awaited_copies);
+    let failure = Failure::new("E0307", what).exit(Exit::Timeout);
+    let failure = match drain.copy_obstacle.is_empty() {
+        true => failure.fix(format!("keep waiting: cluster node drain {hostname}")),
+        false => failure.cause(drain.copy_obstacle).fix(format!("remove the cause, then keep waiting: cluster node drain {hostname}")),
+    };
+    failure.note("The drain continues in the background. A reboot of the host loses no backup.")
 }
 
 /// Updates `handovers`, and returns the [`affected_tasks`]. In the other order, a task could seem stuck on volumes that have

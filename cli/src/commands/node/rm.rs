@@ -19,7 +19,7 @@ pub(crate) struct Rm {
     /// Node hostnames or IDs
     #[arg(required = true, value_name = "NODE")]
     nodes: Vec<String>,
-    /// Remove a node even if it is still up or is a manager
+    /// Remove a node at once, even if it is still up, is a manager or has the only copy of backups
     #[arg(short, long)]
     force: bool,
 }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Cause, DesiredState, Service, ServiceMode, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus, Version};
+use cluster_types::{Cause, DesiredState, Service, ServiceSpec, Task, TaskState, UpdateState, UpdateStatus, Version};
 
 use super::job_order::{is_past_job, required_jobs};
 use crate::base::draft::Draft;
@@ -82,16 +82,6 @@ pub(crate) fn must_move(draft: &Draft<'_>, task: &Task) -> bool {
     // there before trying to move it again.
     let comes_back = || task.status.state < TaskState::Running && draft.view.has_canceled_volume_move(task);
     is_asked && is_live(task) && task.holds_resources() && !comes_back() && !is_lost(task.node.and_then(|node| draft.node(node)))
-}
-
-/// Returns whether a drain lets a task of a job finish, because it could not run elsewhere or must not be interrupted.
-pub(crate) fn finishes_on_drained_node(view: &View, task: &Task) -> bool {
-    let is_job = view.spec_of(task).is_some_and(|spec| matches!(spec.mode, ServiceMode::ReplicatedJob { .. }));
-    let is_migration = || view.service(task.service).is_some_and(|service| is_migration(view, &service.spec));
-    is_job
-        && is_live(task)
-        && task.status.state >= TaskState::Starting
-        && (view.pinning_volume(task).is_some() || super::host_ties::is_tied(view, task) || is_migration())
 }
 
 /// Returns whether another service waits for a job to complete. Stopping such a job halfway, or running it twice at

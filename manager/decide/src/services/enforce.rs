@@ -18,7 +18,8 @@ use cluster_types::{
 use crate::base::constraint;
 use crate::base::draft::{Draft, NewTask};
 use crate::base::node_loss::replacement_time;
-use crate::queries::replacements::{finishes_on_drained_node, is_blocked_successor, is_migration};
+use crate::queries::job_work::is_working;
+use crate::queries::replacements::{is_blocked_successor, is_migration};
 use crate::schedule::{RescheduleCheck, RetainedInstances};
 
 /// Reconciles each node that changed or whose timer expired.
@@ -128,7 +129,7 @@ fn replace_beside_successor(draft: &mut Draft<'_>, task: &Task) {
 
 /// Stops the tasks on a drained node, except replicas. The `migration` step stops those after it
 /// has started their replacements. Global services stop last, because the other tasks may rely on them.
-/// A migration, or a job that could not run elsewhere, may finish, up to the drain's deadline.
+/// A job may finish, up to the drain's deadline.
 fn evict_from_drained_node(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task>]) {
     let moves = |draft: &Draft<'_>, task: &Task| {
         is_live(task) && draft.service(task.service).is_none_or(|service| matches!(service.spec.mode, ServiceMode::Replicated { .. }))
@@ -141,7 +142,7 @@ fn evict_from_drained_node(draft: &mut Draft<'_>, node: &Node, tasks: &[Arc<Task
         draft.recheck_node(node.id);
     }
     let deadline = node.spec.drain.deadline;
-    let may_finish = |task: &mut Arc<Task>| finishes_on_drained_node(draft.view, task) && deadline.is_none_or(|at| at > draft.now);
+    let may_finish = |task: &mut Arc<Task>| is_working(draft.view, task) && deadline.is_none_or(|at| at > draft.now);
     if others.extract_if(.., may_finish).count() > 0
         && let Some(at) = deadline
     {

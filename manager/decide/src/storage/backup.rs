@@ -3,6 +3,7 @@
 
 mod agenda;
 mod capture;
+mod copies;
 mod instants;
 mod lists;
 mod lost_images;
@@ -12,6 +13,7 @@ mod problems;
 mod restore;
 mod restore_plan;
 mod retention;
+mod retries;
 pub mod reverts;
 mod shrink;
 mod signs_of_life;
@@ -23,10 +25,12 @@ pub mod volume_problems;
 
 pub use agenda::{Job, Lane, agenda, fingerprint, image_blobs, lane, unfinished_recovery};
 pub use capture::{CapturePlan, DataVersion, is_dumped, plan_capture};
+pub(crate) use copies::without_successor;
+pub use copies::{AwaitedCopies, awaited_copies, choose_holders, have_all_backups, node_lacking_copy, only_stored_on};
 pub use lists::{absent_holders, complete_list, forget_lists, is_known, restored_with, update_content, was_recovered};
 pub use pauses::long_pause;
 pub(crate) use placement::Placement;
-pub use placement::{SpareBytes, choose_holders};
+pub use placement::SpareBytes;
 pub(crate) use problems::urgent_problems;
 pub use problems::{BackupProblem, Concern, Coverage, problems};
 pub(crate) use restore::is_given_up;

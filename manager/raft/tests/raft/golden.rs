@@ -451,6 +451,19 @@ fn a_token_for_previews_is_stored_with_format_28() {
 }
 
 #[test]
+fn the_complete_copies_of_backups_are_stored_with_format_28() {
+    use cluster_types::backup::{Operation, Repository, RepositoryStep, Subject};
+    use cluster_types::{NamedId, NodeId};
+    let [first, second] = [1, 2].map(NodeId::from_bits);
+    let record =
+        Repository { holders: [first, second].into(), complete: [first].into(), ..Repository::new(NamedId::from_bits(3), Subject::State) };
+    let (stored, mut bytes) = ((record, RepositoryStep::Complete([second].into()), Operation::Copy), Vec::new());
+    codec::write(&mut bytes, &stored).unwrap();
+    assert_eq!(bytes, fs::read(cluster_golden::golden_paths("complete-copies").remove(0)).unwrap());
+    assert_eq!(stored, codec::read(&bytes).unwrap());
+}
+
+#[test]
 fn second_tries_are_stored_with_format_28() {
     use cluster_types::Version;
     use cluster_types::release::ReleaseResult;

@@ -10,6 +10,8 @@ mod capture;
 mod catalog;
 mod cleanup;
 mod cluster_data;
+mod copy;
+mod failed_holders;
 mod hosts;
 pub(super) mod list;
 mod locks;

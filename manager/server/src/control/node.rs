@@ -5,8 +5,9 @@ use std::sync::Arc;
 use cluster_api::convert::FieldError;
 use cluster_api::status::code;
 use cluster_api::{ApiError, ApiErrorKind, pb};
+use cluster_decide::storage::backup::only_stored_on;
 use cluster_decide::validate;
-use cluster_types::{Availability, Change, Node, NodeId, NodeSpec, NodeState, Object, Role, Version};
+use cluster_types::{Availability, Change, DrainSpec, Node, NodeId, NodeSpec, NodeState, Object, Role, Version};
 
 use super::{page, reference};
 use crate::core::{Core, Freshness, ManagerPresence};
@@ -60,6 +61,7 @@ async fn update_once(core: &Core, key: IdempotencyKey, request: &pb::UpdateNodeR
 
 /// Removes a node permanently. Its certificate is no longer accepted afterward.
 pub(super) async fn remove(core: &Core, key: IdempotencyKey, request: pb::RemoveNodeRequest) -> Result<pb::RemoveNodeResponse, ApiError> {
+    let _turn = core.departures.lock().await;
     let view = core.read_current().await?;
     let node = match reference::unambiguous_node(&view, &request.reference) {
         Ok(node) => node,
@@ -70,7 +72,11 @@ pub(super) async fn remove(core: &Core, key: IdempotencyKey, request: pb::Remove
     };
     if !request.force && matches!(node.status.state, NodeState::Ready | NodeState::Disconnected) {
         return Err(ApiError::precondition(format!("node {} is still up", node.description.hostname))
-            .hint("stop the node, run `cluster leave` on it, or use --force"));
+            .hint("run `cluster leave` on it, which first passes its work on; --force removes it without that"));
+    }
+    if let Some(subject) = only_stored_on(&view, node.id).filter(|_| !request.force) {
+        return Err(ApiError::precondition(format!("only {} stores the backups of {subject}", node.description.hostname))
+            .hint("start that host and run `cluster leave` on it, or give those backups up with --force"));
     }
     let id = node.id;
     membership::remove_node(core, key, &view, node, request.force).await?;
@@ -79,7 +85,7 @@ pub(super) async fn remove(core: &Core, key: IdempotencyKey, request: pb::Remove
 
 /// Returns the node spec with the requested changes applied, after validating it.
 fn updated_spec(spec: &NodeSpec, request: &pb::UpdateNodeRequest) -> Result<NodeSpec, ApiError> {
-    let mut spec = spec.clone();
+    let (mut spec, before) = (spec.clone(), spec.availability);
     if let Some(role) = request.role {
         let role = pb::Role::try_from(role).map_err(|_| FieldError::new("role", format!("{role} is not a known value")))?;
         spec.role = Role::from(role);
@@ -94,6 +100,10 @@ fn updated_spec(spec: &NodeSpec, request: &pb::UpdateNodeRequest) -> Result<Node
     }
     for (key, value) in &request.labels_set {
         spec.labels.insert(key.clone(), value.clone());
+    }
+    // The deadline of an earlier drain would stop the tasks of the next one at once.
+    if spec.availability != before {
+        spec.drain = DrainSpec::default();
     }
     if let Some(drain) = request.drain {
         spec.drain = drain.into();

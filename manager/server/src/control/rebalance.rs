@@ -3,8 +3,9 @@
 use cluster_api::{ApiError, pb};
 use cluster_decide::drain_progress;
 use cluster_decide::services::rebalance::{self, Move};
+use cluster_decide::storage::backup::awaited_copies;
 use cluster_state::View;
-use cluster_types::Change;
+use cluster_types::{Change, NodeState};
 
 use super::explain::hostname;
 use super::reference;
@@ -34,13 +35,16 @@ fn move_message(view: &View, step: &Move) -> pb::Move {
     }
 }
 
-/// Reports the tasks that remain on a node that is being drained.
+/// Reports the tasks and the backups that remain on a node that is being drained.
 pub(super) async fn drain(core: &Core, request: pb::GetDrainRequest) -> Result<(pb::GetDrainResponse, Freshness), ApiError> {
     let (view, freshness) = core.read().await;
     let node = reference::node(&view, &request.reference)?;
     let progress = drain_progress(&view, node.id);
     let stuck = progress.cannot_move.into_iter().map(|(task_name, reason)| pb::Stuck { task_name, reason });
+    let copies = awaited_copies(&view, core.clock.now(), node.id).filter(|_| node.status.state == NodeState::Ready);
     let answer = pb::GetDrainResponse {
+        copy_obstacle: copies.as_ref().and_then(|copies| copies.obstacle.clone()).unwrap_or_default(),
+        awaited_copies: copies.map(|copies| copies.description).unwrap_or_default(),
         left: progress.left as u64,
         moving: progress.moving as u64,
         cannot_move: stuck.collect(),

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use cluster_api::status::code;
 use cluster_api::{DEFAULT_PORT, pb};
-use cluster_client::{NodeView, call_with_timeout, call_without_timeout, request_id};
+use cluster_client::{NodeView, call_with_timeout, call_without_timeout, leave, request_id};
 use cluster_types::{Availability, JoinToken, NodeState, Role, Subnet};
 use http::StatusCode;
 use serde_json::json;
@@ -192,7 +192,7 @@ pub(super) async fn leave(engine: &Arc<Engine>, call: Call) -> ApiResult {
             wait_until_started(engine).await?;
         }
         LocalNodeState::Pending | LocalNodeState::Manager(_) | LocalNodeState::Worker(_) => {
-            _ = call_without_timeout(engine.local()?.leave(pb::LeaveRequest { force })).await?
+            leave::leave(&engine.client, force, leave::DEFAULT_TIMEOUT, &|_| ()).await?;
         }
     }
     reply::empty(StatusCode::OK)

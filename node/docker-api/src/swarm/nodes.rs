@@ -7,7 +7,7 @@ use std::time::Duration;
 use cluster_api::pb;
 use cluster_api::status::code;
 use cluster_client::{NodeView, call_with_timeout, request_id};
-use cluster_types::{Availability, DrainSpec, Role, Timestamp};
+use cluster_types::{Availability, DrainSpec, NodeState, Role, Timestamp};
 use http::StatusCode;
 use serde_json::{Value, json};
 
@@ -115,7 +115,11 @@ pub(super) async fn remove(engine: &Arc<Engine>, call: Call) -> ApiResult {
     };
     let phrase = phrases::rpc("FailedPrecondition", &format!("node {} {state}", node.id));
     let removed = call_with_timeout(engine.client.control().remove_node(request)).await;
-    removed.map_err(|failure| phrases::on_code(failure, code::PRECONDITION, &phrase))?;
+    // Docker has no reason to refuse a worker that is down.
+    match removed {
+        Err(failure) if node.manager.is_none() && node.status.state == NodeState::Down => return Err(failure.into()),
+        removed => removed.map_err(|failure| phrases::on_code(failure, code::PRECONDITION, &phrase))?,
+    };
     reply::empty(StatusCode::OK)
 }
 

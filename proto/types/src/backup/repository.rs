@@ -52,6 +52,9 @@ pub struct Repository {
     /// The ID of the last backup before the volume suddenly shrank, until a user accepts the new size.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub shrunk_from: Option<String>,
+    /// The holders whose copies are known to have all backups. Another holder may have missed some.
+    #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
+    pub complete: BTreeSet<NodeId>,
 }
 
 /// One backup, which is a snapshot in the repository.
@@ -120,12 +123,17 @@ pub struct Verification {
 
 /// The operations on a repository.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-#[expect(missing_docs, reason = "the names are those of the commands")]
 pub enum Operation {
+    /// Stores a backup.
     Backup,
+    /// Tests a backup by restoring it.
     Verify,
+    /// Restores a backup.
     Restore,
+    /// Deletes the data of expired backups.
     Prune,
+    /// Copies the stored backups to a host that lacks them.
+    Copy,
 }
 
 /// The last failure of an operation.
@@ -191,6 +199,8 @@ pub enum RepositoryStep {
     FailedTest(String),
     /// Sets or clears [`Repository::shrunk_from`].
     ShrunkFrom(Option<String>),
+    /// Sets [`Repository::complete`].
+    Complete(BTreeSet<NodeId>),
 }
 
 impl Subject {
@@ -266,6 +276,7 @@ impl Operation {
             Self::Verify => "restore test",
             Self::Restore => "restore",
             Self::Prune => "prune",
+            Self::Copy => "copy",
         }
     }
 }
@@ -302,6 +313,7 @@ impl Repository {
             is_overdue: false,
             holders,
             shrunk_from: None,
+            complete: BTreeSet::new(),
         }
     }
 
@@ -369,7 +381,14 @@ impl Repository {
                 self.clear_failure(Operation::Prune);
             }
             RepositoryStep::Holder(node, true) => drop(self.holders.insert(*node)),
-            RepositoryStep::Holder(node, false) => drop(self.holders.remove(node)),
+            RepositoryStep::Holder(node, false) => {
+                self.holders.remove(node);
+                self.complete.remove(node);
+            }
+            RepositoryStep::Complete(nodes) => {
+                self.complete = nodes & &self.holders;
+                self.clear_failure(Operation::Copy);
+            }
         }
         Ok(())
     }

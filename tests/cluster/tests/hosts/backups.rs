@@ -9,6 +9,7 @@ mod choice;
 mod faults;
 mod format;
 mod given_up_data;
+mod holders;
 mod hosts_target;
 mod identity;
 mod imports;

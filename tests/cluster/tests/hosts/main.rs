@@ -22,6 +22,7 @@ mod daily_loop;
 mod dashboard_access;
 mod data_safety;
 mod demo;
+mod departures;
 mod deploy_token;
 mod deploys;
 mod diagnosis;

@@ -248,7 +248,7 @@ fn a_migration_runs_once_through_a_network_failure_a_drain_and_a_change_of_its_s
     lab.plug(&node);
     lab.until("the node is back", || (!is_down()).then_some(()));
     let drain = lab.try_run("m1", &["node", "drain", "--timeout", "3s", &node]);
-    assert!(drain.err.contains("it is a job that another service waits for"), "{drain:?}");
+    assert!(drain.err.contains("it is a job, so it stays until it has finished"), "{drain:?}");
     let refused = project.try_run(&lab, "m1", "secret update shop_key compose.yaml");
     assert!(refused.err.contains("the job shop-migrate is running"), "{refused:?}");
     // The job's exit may kill this command.

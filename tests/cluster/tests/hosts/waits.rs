@@ -237,7 +237,7 @@ fn a_drain_lets_a_job_with_a_volume_finish_and_fails_early_if_the_first_replica_
     cluster(&lab, &format!("service create -d --name import --mode replicated-job --mount src=data,dst=/data web {work}"));
     lab.until_running("m1", "import", 1);
     let waiting = lab.try_run("m1", &["node", "drain", "--timeout", "3s", "w1"]);
-    assert!(waiting.err.contains("import.1: cannot move: it is a job that uses volume data"), "{waiting:?}");
+    assert!(waiting.err.contains("import.1: cannot move: it is a job, so it stays until it has finished"), "{waiting:?}");
     assert_eq!(cluster(&lab, "exec import cat /data/log"), "start\n");
     drop(lab.try_run("m1", &["exec", "import", "touch", "/data/go"]));
     let blocked = lab.try_run("m1", &["node", "drain", "--timeout", "1h", "w1"]);

@@ -50,7 +50,7 @@ impl Manager {
                 let object = Named { labels: Policies::of(&view).labels_to_inherit(named)?, ..Named::clone(named) };
                 Some(vec![Change::Update { object: Object::Named(Arc::new(object)), expect: named.meta.version }])
             }
-            Job::BackUp(..) | Job::RestoreImages(_) | Job::ReadLists(_) => None,
+            Job::BackUp(..) | Job::Copy(..) | Job::RestoreImages(_) | Job::ReadLists(_) => None,
         }
     }
 

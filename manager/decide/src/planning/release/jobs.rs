@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::{Change, DesiredState, ObjectKey, Service, ServiceMode, ServiceSpec, ServiceState, Task, TaskState};
+use cluster_types::{Change, ObjectKey, Service, ServiceMode, ServiceSpec, ServiceState};
 
 use super::Refusal;
-use crate::base::node_loss::is_lost;
 use crate::base::stale::needs_restart;
 use crate::planning::stack::Plan;
+use crate::queries::job_work::is_working;
 use crate::queries::lifecycle;
 use crate::queries::replacements::is_migration;
 use crate::services::counts;
@@ -37,13 +37,7 @@ pub(super) fn keep_completed(view: &View, stack: &str, spec: &mut Arc<ServiceSpe
 
 /// Returns whether an attempt of a job such as a migration is under way.
 pub(super) fn is_at_work(view: &View, service: &Service) -> bool {
-    lifecycle::must_finish(view, service) && view.tasks_of_service(service.id).any(|task| may_be_running(view, task))
-}
-
-/// A node starts a container before it reports that, so a task counts from the moment at which it may start.
-fn may_be_running(view: &View, task: &Task) -> bool {
-    let has_node = task.status.state >= TaskState::Assigned && !is_lost(task.node.and_then(|node| view.node(node)));
-    task.desired == DesiredState::Running && has_node && !task.status.state.is_terminal()
+    lifecycle::must_finish(view, service) && view.tasks_of_service(service.id).any(|task| is_working(view, task))
 }
 
 /// Describes the scheduled runs that a plan stops by removing their jobs.

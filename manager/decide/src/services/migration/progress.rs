@@ -6,7 +6,7 @@ use std::sync::Arc;
 use cluster_state::View;
 use cluster_types::{NodeId, Task, TaskState};
 
-use crate::queries::replacements::finishes_on_drained_node;
+use crate::queries::job_work::is_working;
 
 /// The progress of a drain, which is complete when no tasks are left.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
@@ -44,13 +44,8 @@ fn is_replacement(task: &Task, other: &Arc<Task>) -> bool {
 /// Returns why a task has no working replacement: either the replacement cannot be scheduled, or
 /// the last replacement failed.
 fn blocking_reason(view: &View, task: &Task, replacement: Option<&Arc<Task>>) -> Option<String> {
-    if finishes_on_drained_node(view, task) {
-        let cause = match view.pinning_volume(task) {
-            Some((volume, _)) => format!("uses volume {volume}"),
-            None if crate::queries::host_ties::is_tied(view, task) => "writes to a path of this host".to_owned(),
-            None => "another service waits for".to_owned(),
-        };
-        return Some(format!("it is a job that {cause}, so it stays until it has finished; --deadline stops it earlier"));
+    if is_working(view, task) {
+        return Some("it is a job, so it stays until it has finished; --deadline stops it earlier".to_owned());
     }
     if let Some(reason) = replacement.and_then(|replacement| replacement.unschedulable_reason()) {
         return Some(reason.to_owned());

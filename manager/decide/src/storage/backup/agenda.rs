@@ -11,8 +11,10 @@ use cluster_types::backup::{BackupPolicy, BackupTarget, Operation, Recovery, Rep
 use cluster_types::{Blob, Named, NamedId, NamedKind, NodeId, NodeLossPolicy, NodeState, Timestamp};
 
 use super::capture::is_dumped;
+use super::copies::copy_time;
 use super::lists::has_outdated_lists;
 use super::lost_images;
+use super::retries::retry_time;
 use super::volume_problems::found_data;
 use crate::base::cadence::Cadence;
 use crate::base::node_loss::is_lost;
@@ -35,8 +37,6 @@ const CHANGE_INTERVAL: Duration = Duration::from_secs(60);
 const PRUNE_INTERVAL: Duration = Duration::from_secs(6 * 3_600);
 /// How long the locks that a lost cluster has left in the bucket prevent a prune.
 const LOCK_LIFETIME: Duration = Duration::from_secs(31 * 60);
-/// The delay after the first failure of an operation. It doubles with each further failure.
-const FIRST_RETRY_DELAY: Duration = Duration::from_secs(30);
 
 /// A piece of work. The first ID is that of the target, unless it says otherwise.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -47,6 +47,8 @@ pub enum Job {
     Verify(NamedId, Subject),
     /// Deletes the data of expired backups.
     Prune(NamedId, Subject),
+    /// Copies the backups of a subject to the hosts that lack them.
+    Copy(NamedId, Subject),
     /// Records that the backups of a subject are overdue.
     MarkOverdue(NamedId, Subject),
     /// Restores the images, after a recovery or the loss of a layer.
@@ -68,6 +70,8 @@ pub enum Lane {
     Tests,
     /// The prunes, which run on the leader's host.
     Prunes,
+    /// The copies between hosts, whose data passes through the leader.
+    Copies,
     /// This job, and those that would repeat it.
     Only(Job),
 }
@@ -81,6 +85,7 @@ pub fn lane(view: &View, job: &Job) -> Lane {
         }
         Job::Verify(..) => Some(Lane::Tests),
         Job::Prune(..) => Some(Lane::Prunes),
+        Job::Copy(..) => Some(Lane::Copies),
         Job::Restore(volume) => {
             view.named(*volume).and_then(|named| Some(Lane::Only(Job::Restore(mounted_together(view, named).first()?.id))))
         }
@@ -124,6 +129,9 @@ pub fn agenda(view: &View) -> Agenda {
     for (_, stored) in repositories(view).filter(|(_, stored)| recovery.is_none() && !stored.expired.is_empty()) {
         let at = past(stored.pruned).plus(PRUNE_INTERVAL).max(past(recovery_time(view)).plus(LOCK_LIFETIME));
         agenda.push((at.max(retry_time(view, Some(stored), Operation::Prune)), Job::Prune(stored.target, stored.subject.clone())));
+    }
+    for (_, stored) in repositories(view).filter(|_| recovery.is_none()) {
+        agenda.extend(copy_time(view, stored).map(|at| (at, Job::Copy(stored.target, stored.subject.clone()))));
     }
     agenda.sort();
     agenda
@@ -245,22 +253,6 @@ pub fn unfinished_recovery(view: &View) -> Option<String> {
             && (stored.iter().all(|stored| stored.key.is_none()) || stored.iter().any(|stored| stored.backups_of(named).next().is_some()))
     };
     view.named_of(NamedKind::Volume, "").filter(|named| is_eligible(named)).find(is_awaited).map(|named| format!("volume {}", named.name))
-}
-
-/// Returns the earliest time for another attempt of an operation.
-fn retry_time(view: &View, stored: Option<&Repository>, operation: Operation) -> Timestamp {
-    // A service is down until a restore succeeds, whereas a restore test is expensive.
-    let max_doublings = match operation {
-        Operation::Restore => 2,
-        Operation::Backup => 6,
-        Operation::Verify | Operation::Prune => 10,
-    };
-    let failure = stored.and_then(|stored| stored.failure(operation));
-    failure
-        .map(|failure| {
-            failure.at.or_long_ago(view.time()).plus(FIRST_RETRY_DELAY * (1 << failure.count.saturating_sub(1).min(max_doublings)))
-        })
-        .unwrap_or_default()
 }
 
 /// Returns a hash of everything in the state or the images that a recovery must not lose. Tasks and

@@ -16,7 +16,10 @@ use crate::queries::companions::mounted_together;
 pub fn forget_lists(view: &View, outdated: impl Fn(&BackupTarget) -> bool) -> Vec<Change> {
     let is_outdated = |stored: &Repository| targets(view).any(|(named, target)| named.id == stored.target && outdated(target));
     let forget = |(named, stored): (&Arc<Named>, &Repository)| {
-        update_content(named, NamedContent::BackupRepository(Box::new(Repository { key: None, ..stored.clone() })))
+        update_content(
+            named,
+            NamedContent::BackupRepository(Box::new(Repository { key: None, complete: BTreeSet::new(), ..stored.clone() })),
+        )
     };
     repositories(view).filter(|(_, stored)| stored.key.is_some() && is_outdated(stored)).map(forget).collect()
 }

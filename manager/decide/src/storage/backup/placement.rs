@@ -1,20 +1,16 @@
-//! Chooses the nodes that receive a restored volume, and those that store a repository.
+//! Chooses the node that receives a restored volume.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use cluster_state::View;
-use cluster_types::backup::Repository;
-use cluster_types::{Availability, Named, NamedKind, Node, NodeId, NodeState, Timestamp, rank_blob_holders};
+use cluster_types::{Named, NamedKind, Node, NodeId, NodeState, Timestamp};
 
 use crate::base::constraint;
 use crate::queries::users::services_using;
 use crate::queries::volumes::node_of;
 use crate::schedule::{FilterFailure, failure_after_volume_move};
 use crate::storage::volume::moves::tasks_using;
-
-/// The number of hosts that store each repository of a `hosts` target.
-const COPIES: usize = 2;
 
 fn can_run_backups(node: &Node) -> bool {
     node.status.state == NodeState::Ready
@@ -98,15 +94,4 @@ fn objection(view: &View, now: Timestamp, placement: &Placement<'_>, node: &Node
         }
         Some(format!("{} cannot run there: {host} {refusal}", task.name(&view.spec_of(task)?.name)))
     })
-}
-
-/// Returns the nodes that should store a repository of a `hosts` target. `source` is the node that
-/// has the original data. Nodes that already have a copy are preferred.
-#[must_use]
-pub fn choose_holders(view: &View, repository: &Repository, source: Option<NodeId>) -> BTreeSet<NodeId> {
-    let candidates = view.nodes().filter(|node| can_run_backups(node) && Some(node.id) != source).map(|node| node.id);
-    let mut ranked = rank_blob_holders(&repository.subject.path(), candidates);
-    let is_drained = |id: &NodeId| view.node(*id).is_some_and(|node| node.spec.availability == Availability::Drain);
-    ranked.sort_by_key(|id| (is_drained(id), !repository.holders.contains(id)));
-    ranked.into_iter().take(COPIES).collect()
 }

@@ -8,6 +8,7 @@ use cluster_types::backup::{FailedOperation, Operation, Recovery, Repository, Su
 use cluster_types::bytes::format_bytes;
 use cluster_types::{Named, NamedId, NamedKind, NodeState};
 
+use super::copies::node_lacking_copy;
 use super::pauses::long_pause;
 use super::restore::is_given_up;
 use super::restore_plan::is_on_lost_node;
@@ -188,7 +189,11 @@ fn failures(view: &View, stored: &Repository) -> Vec<BackupProblem> {
     };
     // A restore is no longer needed once the volume's node has returned.
     let is_back = |key: &String| view.named_by_name(NamedKind::Volume, key).is_some_and(|named| !is_on_lost_node(view, named));
-    let is_moot = |operation| operation == Operation::Restore && matches!(subject, Subject::Volume(key) if is_back(key));
+    let is_moot = |operation| match operation {
+        Operation::Restore => matches!(subject, Subject::Volume(key) if is_back(key)),
+        Operation::Copy => node_lacking_copy(view, stored).is_none(),
+        Operation::Backup | Operation::Verify | Operation::Prune => false,
+    };
     let failed = stored.failures.iter().filter(|failure| !is_moot(failure.operation)).map(|failure| {
         let what = format!("the last {} of {subject} in target {target} failed: {}", failure.operation.noun(), failure.reason);
         BackupProblem::new(what, fix(failure.operation)).about(Concern::Failed(stored.target, subject.clone(), failure.clone()))

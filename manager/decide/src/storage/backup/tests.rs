@@ -13,6 +13,7 @@ use crate::queries::backups::repository;
 use crate::storage::volume::renames::set_aside;
 use crate::testbed::{Testbed, node_id, spec};
 
+mod copies;
 mod future_dates;
 mod given_up_data;
 mod marks;
@@ -190,13 +191,6 @@ fn a_test_runs_on_another_node_without_a_network_or_real_data() {
     let spec = trial(&bed.view(), &plan.service.unwrap(), RequestId::from_bits(7), plan.node, &scratch).unwrap().spec;
     assert_eq!((spec.task.network, spec.task.container.mounts.len()), (NetworkMode::None, 1));
     assert_eq!(spec.task.container.volumes().next().unwrap().name, "scratch");
-}
-
-#[test]
-fn copies_are_kept_on_two_other_hosts() {
-    let (bed, _) = cluster(|_| {});
-    let holders = choose_holders(&bed.view(), &Repository::new(TARGET, subject()), Some(node_id(2)));
-    assert_eq!(holders, [node_id(1), node_id(3)].into());
 }
 
 #[test]

@@ -10,6 +10,7 @@ use cluster_types::{Availability, Change, DesiredState, Named, Node, NodeId, Nod
 use super::placement::is_allowed;
 use super::{Case, Facts, RETRY_DELAY};
 use crate::base::age::age;
+use crate::queries::job_work::job_needing;
 use crate::queries::standbys::{active_sets, is_unconfirmed, members, possible_writers, services_of, tasks_of};
 use crate::queries::volumes::{hostname, node_of};
 use crate::queries::{adoptions, file_copies};
@@ -24,9 +25,6 @@ pub(super) fn stop_obstacle(view: &View, now: Timestamp, set: &StandbySet, conta
     let of_task = |task: &Arc<Task>| {
         let service = view.service(task.service)?;
         let name = task.name(&service.spec.name);
-        if service.spec.mode.is_job() {
-            return Some(format!("waiting for the job {name} to finish"));
-        }
         if service.update.as_ref().is_some_and(|update| update.state.is_running()) {
             return Some(format!("waiting for the update of {} to finish", service.spec.name));
         }
@@ -40,7 +38,9 @@ pub(super) fn stop_obstacle(view: &View, now: Timestamp, set: &StandbySet, conta
             .find_map(|name| adoptions::needing(view, name))
             .map(|name| format!("waiting for `cluster adopt {name} --finish`"))
     };
-    standalone.or_else(adoption).or_else(|| started.find_map(of_task))
+    let volumes = Vec::from_iter(set.volumes.values().map(|member| member.id));
+    let job = || job_needing(view, &volumes).map(|name| format!("waiting for the job {name} to finish"));
+    standalone.or_else(adoption).or_else(job).or_else(|| started.find_map(of_task))
 }
 
 /// Returns why a set cannot be handed over to a node, even if that had a current copy.

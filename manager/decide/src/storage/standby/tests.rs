@@ -1,5 +1,6 @@
 //! Tests of the decisions about sets, with nodes that complete each stage at once.
 
+mod departures;
 mod migrations;
 mod recoveries;
 

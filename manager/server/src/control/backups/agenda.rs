@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 
 use super::repository::Location;
 use super::run::Run;
-use super::{capture, catalog, cluster_data, failed, prune, restore, verify};
+use super::{capture, catalog, cluster_data, copy, failed, prune, restore, verify};
 use crate::control::ControlService;
 
 /// The interval at which the agenda is computed.
@@ -64,6 +64,7 @@ async fn perform(run: &Run, job: &Job) -> Result<(), ApiError> {
             verify::verify(run, &select_backup(&view, subject, Some(*target), &BackupChoice::Newest).map_err(failed)?).await
         }
         Job::Prune(target, subject) => prune::prune(run, &location(target, subject)).await,
+        Job::Copy(target, subject) => copy::complete(run, &location(target, subject)).await,
         Job::MarkOverdue(target, subject) => location(target, subject).step(run, RepositoryStep::Overdue).await,
         Job::RestoreImages(target) => cluster_data::restore_images(run, *target).await,
         Job::ReadLists(target) => {

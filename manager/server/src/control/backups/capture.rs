@@ -34,9 +34,13 @@ pub(super) async fn back_up_volume(run: &Run, target: NamedId, volume: &Arc<Name
     run.activity(if must_wait { "waiting for another backup on the volume's host" } else { "starting the backup" });
     let _turn = OptionFuture::from(turn.map(tokio::sync::Mutex::lock_owned)).await;
     let plan = plan_capture(&run.view(), target, volume.id).map_err(failed)?;
-    let mut writers = Vec::new();
-    let outcome = capture(run, target, &plan, &mut writers, accepts_size.then_some(volume.id)).await;
-    join_all(writers.into_iter().map(Writer::close)).await;
+    let attempt = || async {
+        let mut writers = Vec::new();
+        let outcome = capture(run, target, &plan, &mut writers, accepts_size.then_some(volume.id)).await;
+        join_all(writers.into_iter().map(Writer::close)).await;
+        outcome
+    };
+    let outcome = run.failed_holders.retry(attempt).await;
     Location { target, subject: Subject::Volume(volume.key()) }.record_failure(run, Operation::Backup, outcome).await
 }
 
@@ -51,8 +55,8 @@ async fn capture(
     let before = versions();
     for (named, _) in &plan.volumes {
         let location = Location { target, subject: Subject::Volume(named.key()) };
-        let is_repaired = repair::after_failure(run, &location, plan.node).await;
-        writers.push(Writer { reads_everything: is_repaired, ..location.write(run, Some(plan.node), false).await? });
+        let is_repaired = repair::after_failure(run, &location).await;
+        writers.push(Writer { reads_everything: is_repaired, ..location.write(run, false).await? });
     }
     // The command or its task may have changed during the wait for the repository.
     let (planned, dumped) = (run.view(), plan.volumes.first().map(|(named, _)| named).filter(|_| plan.dump.is_some()));

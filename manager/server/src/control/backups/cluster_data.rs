@@ -31,13 +31,13 @@ pub(super) async fn refresh(run: &Run, target: NamedId) -> Result<(), ApiError> 
 
 /// Backs up the state or the images.
 pub(super) async fn back_up(run: &Run, location: &Location) -> Result<(), ApiError> {
-    let outcome = async {
-        let mut writer = location.write(run, None, false).await?;
+    let attempt = || async {
+        let mut writer = location.write(run, false).await?;
         let outcome = store(run, &mut writer).await;
         writer.close().await;
         outcome
     };
-    location.record_failure(run, Operation::Backup, outcome.await).await
+    location.record_failure(run, Operation::Backup, run.failed_holders.retry(attempt).await).await
 }
 
 async fn store(run: &Run, writer: &mut Writer) -> Result<(), ApiError> {

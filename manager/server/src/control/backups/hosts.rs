@@ -8,9 +8,9 @@ use cluster_api::pb::RepositoryFile;
 use cluster_api::pb::backup_job::What;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::{File, MirroredStore, RemoteStore, Store};
-use cluster_decide::storage::backup::{absent_holders, choose_holders, is_known, was_recovered};
+use cluster_decide::storage::backup::{absent_holders, choose_holders, have_all_backups, is_known, was_recovered};
 use cluster_state::View;
-use cluster_types::backup::RepositoryStep;
+use cluster_types::backup::{Operation, RepositoryStep};
 use cluster_types::{Change, NamedKind, NodeId, NodeState, ObjectKey};
 use futures::future::join_all;
 
@@ -31,10 +31,10 @@ pub(super) async fn connect(run: &Run, location: &Location) -> Result<Arc<dyn St
 
 /// Returns the copies that should exist, for writing. They are completed first, and then the copies
 /// on other nodes are deleted.
-pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeId>) -> Result<Arc<dyn Store>, ApiError> {
+pub(super) async fn prepare(run: &Run, location: &Location) -> Result<Arc<dyn Store>, ApiError> {
     find_copies(run, location).await?;
     run.control.core.wait_for_reconnects(&Vec::from_iter(location.record(&run.view()).holders)).await;
-    let chosen = choose_holders(&run.view(), &location.record(&run.view()), source);
+    let chosen = choose_holders(&run.view(), &location.record(&run.view()), &run.failed_holders.nodes());
     if chosen.is_empty() {
         return Err(failed("no other host is ready to store the backup").hint("check the nodes: cluster node ls"));
     }
@@ -44,6 +44,7 @@ pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeI
         record_copies(run, location, Vec::from_iter(chosen.iter().copied())).await?;
     }
     let mut copies = if location.record(&run.view()).holders.is_empty() { Copies::new() } else { connect_holders(run, location).await? };
+    let is_whole = have_all_backups(&run.view(), &location.record(&run.view()), &copies.keys().copied().collect());
     let (existing, mut outcomes) = (mirror(&copies), Vec::new());
     // Only recorded backups are copied, so an outdated list must be read before any copy is deleted.
     if is_list_outdated(run, location, &existing).await? {
@@ -57,6 +58,7 @@ pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeI
     if wanted.is_empty() {
         return Err(failed("no other host can store the backup, because they have an earlier repository of it"));
     }
+    record_complete(run, location, wanted.keys().copied().filter(|_| is_whole).collect()).await?;
     // A copy on a host that is down may have backups that the others lack, and stays on record.
     if let Ok(_unread) = run.control.backups.readers.get(location.name()).try_write_owned() {
         for (node, copy) in copies {
@@ -65,6 +67,13 @@ pub(super) async fn prepare(run: &Run, location: &Location, source: Option<NodeI
         }
     }
     Ok(Arc::new(mirror(&wanted)))
+}
+
+/// Records which copies have all backups. Every other copy misses the writes that follow.
+async fn record_complete(run: &Run, location: &Location, complete: BTreeSet<NodeId>) -> Result<(), ApiError> {
+    let record = location.record(&run.view());
+    let ends_failure = record.failure(Operation::Copy).is_some() && complete == choose_holders(&run.view(), &record, &BTreeSet::new());
+    if record.complete != complete || ends_failure { location.step(run, RepositoryStep::Complete(complete)).await } else { Ok(()) }
 }
 
 /// Returns whether the copies may have backups that the record lacks. A host that was down during a recovery
@@ -92,19 +101,29 @@ async fn complete_copy(
         Some(copy) => copy,
         None => connect_node(run, location, node).await?,
     };
+    let mut is_fresh = false;
     if is_new {
         let found = config(copy.as_ref()).await?;
         if found.is_some() && found != config(existing).await? {
-            run.warn(describe_other_repository(run, location, node)).await;
+            let reason = describe_other_repository(run, location, node);
+            run.failed_holders.add(node, &reason);
+            run.warn(reason).await;
             return Ok(None);
         }
         // The index of an outdated copy may name packs that were pruned, so it stays only if it is needed.
-        if found.is_none() || !has_only_copy(copy.as_ref(), existing, &snapshots).await? {
+        is_fresh = found.is_none() || !has_only_copy(copy.as_ref(), existing, &snapshots).await?;
+        if is_fresh {
             copy.destroy().await.map_err(failed)?;
         }
     }
     run.activity(format!("completing the copy on {}", hostname(&run.view(), node)));
-    existing.complete(copy.as_ref(), &snapshots).await.map_err(failed)?;
+    if let Err(error) = existing.complete(copy.as_ref(), &snapshots).await {
+        if is_fresh {
+            // Nothing else would free this space. The first error says more than one of the deletion.
+            let _ = copy.destroy().await;
+        }
+        return Err(failed(error));
+    }
     if is_new {
         location.step(run, RepositoryStep::Holder(node, true)).await?;
     }
@@ -214,6 +233,10 @@ async fn connect_holders(run: &Run, location: &Location) -> Result<Copies, ApiEr
     } else {
         return Ok(copies);
     };
+    if needed.iter().all(|node| view.node(*node).is_none()) {
+        let error = failed(format!("all hosts that stored the backups of {} were removed", location.subject));
+        return Err(error.hint("have one of them join the cluster again, with its directory `backups`"));
+    }
     let hosts = needed.iter().map(|node| hostname(&view, *node)).collect::<Vec<_>>().join(", ");
     let error = failed(format!("none of the hosts that store the backups of {} can be reached: {hosts}", location.subject));
     Err(error.hint("start one of them, or give up those backups by removing the hosts: cluster node rm --force HOST"))
@@ -232,7 +255,8 @@ fn is_ready(view: &View, node: NodeId) -> bool {
 async fn connect_node(run: &Run, location: &Location, node: NodeId) -> Result<Arc<RemoteStore>, ApiError> {
     let job = pb::BackupJob { what: Some(What::Serve(format!("{}/{}", location.target, location.subject.path()))), ..Default::default() };
     let process = backup_process::start(&run.control, node, job, Vec::new()).await?;
-    Ok(Arc::new(RemoteStore::new(&hostname(&run.view(), node), process)))
+    let failed_holders = run.failed_holders.clone();
+    Ok(Arc::new(RemoteStore::new(&hostname(&run.view(), node), process, move |reason| failed_holders.add(node, reason))))
 }
 
 fn mirror(copies: &Copies) -> MirroredStore {

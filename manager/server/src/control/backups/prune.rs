@@ -6,8 +6,7 @@ use cluster_api::pb::RepositoryFile;
 use cluster_api::pb::backup_job::What;
 use cluster_api::{ApiError, pb};
 use cluster_backup_store::Access;
-use cluster_types::NamedKind;
-use cluster_types::backup::{Operation, RepositoryStep, Subject};
+use cluster_types::backup::{Operation, RepositoryStep};
 
 use super::failed;
 use super::repository::{self, Location, Writer};
@@ -16,12 +15,8 @@ use super::run::Run;
 /// Prunes a repository. Does nothing while one of its backups is being read.
 pub(super) async fn prune(run: &Run, location: &Location) -> Result<(), ApiError> {
     let Ok(_unread) = run.control.backups.readers.get(location.name()).try_write_owned() else { return Ok(()) };
-    let source = match &location.subject {
-        Subject::Volume(key) => run.view().named_by_name(NamedKind::Volume, key).and_then(|named| named.content.volume()?.node),
-        Subject::State | Subject::Images => None,
-    };
     let outcome = async {
-        let mut writer = location.write(run, source, true).await?;
+        let mut writer = location.write(run, true).await?;
         let outcome = delete_expired(run, &mut writer).await;
         writer.close().await;
         outcome

@@ -156,9 +156,8 @@ impl Location {
         Ok(Reader { opened: self.open(run, store).await?, _guard: guard })
     }
 
-    /// Opens and locks the repository, creating it if necessary. `source` is the node that has the
-    /// original data.
-    pub(super) async fn write(&self, run: &Run, source: Option<NodeId>, is_exclusive: bool) -> Result<Writer, ApiError> {
+    /// Opens and locks the repository, creating it if necessary.
+    pub(super) async fn write(&self, run: &Run, is_exclusive: bool) -> Result<Writer, ApiError> {
         let turn = run.control.backups.writers.get(self.name());
         if turn.try_lock().is_err() {
             run.activity(format!("waiting for another operation on the backups of {}", self.subject));
@@ -166,7 +165,7 @@ impl Location {
         let guard = turn.lock_owned().await;
         let store = match self.bucket(&run.view())? {
             Some(store) => store,
-            None => hosts::prepare(run, self, source).await?,
+            None => hosts::prepare(run, self).await?,
         };
         let view = run.view();
         owner::check(&view, self.target(&view)?.1).await?;

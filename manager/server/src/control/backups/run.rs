@@ -16,6 +16,7 @@ use tokio_stream::wrappers::ReceiverStream;
 use tonic::Status;
 
 use super::failed;
+use super::failed_holders::FailedHolders;
 use crate::control::ControlService;
 use crate::control::volume::migration::MoveGuard;
 use crate::request::IdempotencyKey;
@@ -35,6 +36,7 @@ pub(crate) type ProgressStream = BoxStream<'static, Result<pb::BackupProgress, S
 /// An operation. Its scratch objects are removed, and its stopped tasks restarted, once it is dropped.
 pub(super) struct Run {
     pub(super) control: ControlService,
+    pub(super) failed_holders: FailedHolders,
     guard: MoveGuard,
     client: Option<mpsc::Sender<Result<pb::BackupProgress, Status>>>,
     /// The time of the last progress, in milliseconds.
@@ -68,6 +70,7 @@ impl Run {
     pub(super) fn new(control: &ControlService) -> Self {
         Self {
             control: control.clone(),
+            failed_holders: FailedHolders::default(),
             guard: MoveGuard::begin(&control.moves),
             client: None,
             progressed: AtomicU64::default(),

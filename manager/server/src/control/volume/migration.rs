@@ -18,6 +18,7 @@ use std::time::Duration;
 
 use cluster_api::{ApiError, pb};
 use cluster_decide::planning::influence::Target;
+use cluster_decide::queries::job_work::job_needing;
 use cluster_decide::queries::volumes::{node_of, step};
 use cluster_decide::storage::backup::DataVersion;
 use cluster_decide::storage::volume::moves::find_blocker;
@@ -174,11 +175,14 @@ impl MoveJob {
         if let Some(set) = set_to_move(&core.raft.view(), &self.volumes)? {
             return hand_over(&self.control, set, &self.to, |now| drop(self.tell.try_send(Ok(progress(&now, 0, 0))))).await;
         }
+        // The longer a started copy waits, the more changes are left for the stop.
+        self.wait_for_jobs(&ids).await;
         self.wait_for_stale_copies().await?;
         let size = self.check_capacity().await?;
         let versions = || self.volumes.iter().map(|named| DataVersion::of(&self.control.core.raft.view(), named.id)).collect::<Vec<_>>();
         let before = versions();
         let started = self.precopy(size).await?;
+        self.wait_for_jobs(&ids).await;
         self.mark_moving(id).await?;
         self.began.store(true, Ordering::Relaxed);
         if versions() != before {
@@ -209,6 +213,18 @@ impl MoveJob {
     async fn propose_step(&self, next: VolumeStep) -> Result<(), ApiError> {
         let changes = self.volumes.iter().map(|named| step(named.id, next.clone())).collect();
         self.control.core.propose(IdempotencyKey::random(), changes).await.map(drop)
+    }
+
+    /// Waits until stopping the tasks would cut no job short.
+    async fn wait_for_jobs(&self, volumes: &[NamedId]) {
+        let mut known = String::new();
+        while let Some(name) = job_needing(&self.control.core.raft.view(), volumes) {
+            if known != name {
+                self.send_progress(&format!("waiting for the job {name} to finish"), 0, 0).await;
+                known = name;
+            }
+            tokio::time::sleep(POLL_INTERVAL).await;
+        }
     }
 
     /// Waits until the target node has deleted the stale copies from earlier moves.

@@ -63,7 +63,7 @@ fn a_host_that_joins_again_can_return_and_another_cluster_can_adopt_the_stack() 
     let shop = Shop::swarm();
     shop.start_client();
     shop.adopt(&[]);
-    shop.lab.run_ok("w1", &["leave"]);
+    shop.lab.run_ok("w1", &["leave", "--force"]);
     shop.lab.join("m1", "worker", &["w1"]);
     shop.lab.run_ok("m1", &["node", "update", "--label-add", "disk=large", "w1"]);
     shop.await_orders();

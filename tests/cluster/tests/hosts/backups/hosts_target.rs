@@ -5,7 +5,7 @@ use cluster_lab::bucket::tools;
 
 use super::{assert_fails, create_db, exec};
 
-fn holders(lab: &Lab, repository: &str) -> Vec<String> {
+pub(super) fn holders(lab: &Lab, repository: &str) -> Vec<String> {
     let repositories = lab.list("m1", &["backup-target", "inspect", "peers"]).remove(0)["Repositories"].clone();
     let found = repositories.as_array().unwrap().iter().find(|found| found["Path"] == repository).unwrap();
     serde_json::from_value(found["Hosts"].clone()).unwrap()

@@ -40,6 +40,18 @@ fn the_standby_takes_over_after_a_power_cut_and_a_drain_loses_nothing() {
 }
 
 #[test]
+fn an_owner_that_leaves_hands_its_volumes_over() {
+    let Some(shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
+    shop.deploy("true", "node.role==worker");
+    let [owner, standby] = shop.until_state("current");
+    shop.until_writing(&owner);
+    let left = shop.lab.run_ok(&owner, &["leave"]);
+    assert!(left.err.contains("is being handed over"), "{left:?}");
+    assert_nothing_lost(&shop.until_writing(&standby));
+    assert!(shop.run("events --since 10m --until 0s").contains("without a loss"));
+}
+
+#[test]
 fn a_standby_that_is_too_far_behind_takes_over_only_on_request() {
     let Some(mut shop) = Shop::new(&["m1"], &["w1", "w2"]) else { return };
     shop.deploy("{max_loss: 20s}", "node.role==worker");
