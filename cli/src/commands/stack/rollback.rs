@@ -59,7 +59,12 @@ impl Rollback {
         let planned = rollback.plan(client, &name, Masked::Secrets).await?;
         confirm(client, &name, &planned, &self.overwrite, self.yes)?;
         if planned.steps.is_empty() {
-            return check_last_result(client, &name).await;
+            let result = check_last_result(client, &name).await;
+            if !planned.changes_records {
+                return result;
+            }
+            rollback.apply(client, &name, &planned, &self.note.message).await?;
+            return result.map_err(|failure| failure.note("That release will not be tried again."));
         }
         follow(client, &name, &rollback.apply(client, &name, &planned, &self.note.message).await?, &self.wait).await
     }

@@ -308,6 +308,20 @@ fn a_release_whose_return_meets_the_same_outage_is_tried_again() {
 }
 
 #[test]
+fn a_rollback_cancels_the_second_try() {
+    let lab = Lab::cluster(&["m1"], &["w1"]);
+    let (project, options) =
+        (Project::new(&lab, "shop"), "deploy: {update_config: {order: stop-first}, rollback_config: {order: stop-first}}");
+    set_outside(&lab, 200);
+    assert_eq!(deploy_client(&lab, &project, 1, "exit 1", options).code, 0);
+    set_outside(&lab, 500);
+    assert!(deploy_client(&lab, &project, 2, "exit 1", options).err.contains("is tried once more"));
+    let rollback = project.try_run(&lab, "m1", "rollback --yes");
+    assert!(rollback.code == 7 && rollback.err.contains("will not be tried again"), "{rollback:?}");
+    assert_eq!(results(&lab, "m1", "shop"), ["succeeded", "undone"]);
+}
+
+#[test]
 fn a_paused_release_that_runs_without_listening_has_not_recovered() {
     let lab = Lab::cluster(&["m1"], &["w1"]);
     let project = Project::new(&lab, "shop");
