@@ -178,7 +178,7 @@ fn conclude(draft: &mut Draft<'_>, stored: Stored<'_>) {
     draft.transact([release::decision(stored, result)].into_iter().chain(revocations).collect());
 }
 
-/// Returns the service for which a release was undone, if the release is to be tried again when that service serves.
+/// Returns the failed service of an undone release, if the release gets a second try once that service serves.
 fn awaits_retry(draft: &Draft<'_>, release: &Release) -> Option<Arc<Service>> {
     let failed = draft.service(draft.view.service_by_name(&release.result.service)?.id)?;
     release::retry::of_release(release, &failed).is_some_and(|retry| retry.is_due).then_some(failed)
